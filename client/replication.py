@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import base64
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from holdfast.client.sync import Client
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.proto.errors import FailedPrecondition, OutcomeUnknown
 
 DR = "sys/replication/dr"
@@ -126,5 +126,5 @@ def operation_token(secondary: Client, shares: Sequence[str]) -> str:
         progress = secondary.logical.write(f"{path}/update", {"key": share, "nonce": attempt["nonce"]}).data or {}
         if encoded := progress.get("encoded_token", ""):
             break
-    mixed = base64.b64decode(encoded + "=" * (-len(encoded) % 4))
+    mixed = decode_unpadded(encoded, STANDARD, strict=False)
     return bytes(a ^ b for a, b in zip(mixed, attempt["otp"].encode(), strict=True)).decode()

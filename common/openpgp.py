@@ -6,13 +6,17 @@ import base64
 import codecs
 from itertools import takewhile
 
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
+
 
 def dearmor(message: str) -> bytes | None:
     """Return the packets of an OpenPGP message that a node wrote, or None for any other text."""
     if not message.startswith("-----BEGIN PGP MESSAGE-----"):
         return None
     lines = message.partition("\n\n")[2].split()
-    return base64.b64decode("".join(takewhile(lambda line: not line.startswith(("=", "-")), lines)) + "==")
+    return decode_unpadded(
+        "".join(takewhile(lambda line: not line.startswith(("=", "-")), lines)), STANDARD, strict=False
+    )
 
 
 def decode_key_file(content: bytes) -> str:

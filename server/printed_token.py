@@ -5,13 +5,12 @@ It is a type prefix followed by the base64url of the msgpack fields and a 4-byte
 
 from __future__ import annotations
 
-import base64
-import binascii
 import hashlib
 from typing import TypeVar
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.decoding import MALFORMED
 
@@ -23,7 +22,7 @@ T = TypeVar("T")
 def encode(prefix: str, token: msgspec.Struct) -> str:
     """Return the token's printable form."""
     body = msgspec.msgpack.encode(token)
-    return prefix + base64.urlsafe_b64encode(body + _check(body)).decode().rstrip("=")
+    return prefix + encode_unpadded(body + _check(body))
 
 
 def decode(line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, field: str) -> T:
@@ -35,11 +34,11 @@ def decode(line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, 
         raise InvalidArgument(f"not a valid {what}: it must begin with {prefix}", field=field)
     encoded = line.removeprefix(prefix)
     try:
-        raw = base64.b64decode(encoded + "=" * (-len(encoded) % 4), altchars=b"-_", validate=True)
+        raw = decode_unpadded(encoded)
         body, check = raw[:-_CHECK_BYTES], raw[-_CHECK_BYTES:]
         if _check(body) == check:
             return msgspec.msgpack.decode(body, type=kind)
-    except (binascii.Error, ValueError, *MALFORMED):
+    except (ValueError, *MALFORMED):
         pass
     raise InvalidArgument(f"the {what} is damaged: copy the whole line again", field=field)
 

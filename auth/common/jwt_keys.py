@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from base64 import urlsafe_b64decode
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -25,6 +24,7 @@ from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.insecure import url_risks
+from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
 from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView, Text, Texts
@@ -198,7 +198,7 @@ async def verified_claims(
 def _key_id(token: str) -> str:
     """Return the key ID in a JWT's header, or "". The payload is parsed during verification. Raises LoginRejected."""
     try:
-        key_id = json.loads(urlsafe_b64decode(token.partition(".")[0] + "==")).get("kid", "")
+        key_id = json.loads(decode_unpadded(token.partition(".")[0], strict=False)).get("kid", "")
     except (ValueError, AttributeError, RecursionError):
         raise LoginRejected("the JWT is malformed") from None
     return key_id if isinstance(key_id, str) else ""

@@ -22,6 +22,7 @@ from holdfast.auth.common.http_client import LOOPBACK, fetch, fetch_json, split
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Redacted, StorageView, Text
 from holdfast.core.plugin.presentation import LOGIN_ROLE
 from holdfast.proto.errors import InvalidArgument
@@ -108,7 +109,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         verifier=ctx.random_bytes(32).hex(),
         is_form_post=config.oidc_response_mode == "form_post",
     )
-    challenge = base64.urlsafe_b64encode(hashlib.sha256(state.verifier.encode()).digest()).rstrip(b"=")
+    challenge = encode_unpadded(hashlib.sha256(state.verifier.encode()).digest())
     parameters = {
         "response_type": "id_token" if is_implicit(config) else "code",
         **({"response_mode": "form_post"} if state.is_form_post else {}),
@@ -117,7 +118,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         "nonce": state.nonce,
         **role_parameters(role),
         "state": sealed(ctx, config, state),
-        **({} if is_implicit(config) else {"code_challenge": challenge.decode(), "code_challenge_method": "S256"}),
+        **({} if is_implicit(config) else {"code_challenge": challenge, "code_challenge_method": "S256"}),
     }
     url = key_source.check_discovered_url(str(discovery.get("authorization_endpoint", "")), config.discovery_url)
     return f"{url}{'&' if split(url, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import itertools
 import json
 import math
@@ -23,6 +22,7 @@ from holdfast.benchmarks.servers.fixtures import ENCRYPT, IMPORT
 from holdfast.benchmarks.servers.grpc_calls import GrpcCalls
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.benchmarks.wire.contract import Call
+from holdfast.common.unpadded_base64 import encode_unpadded
 
 HOT = "hot"
 """The path of the secret that the cached reads request. It is also a valid name in the AWS and Azure APIs."""
@@ -65,7 +65,7 @@ def sign_identities(count: int) -> Identities:
     key, now = rsa.generate_private_key(65537, 2048), int(time.time())
 
     def encode(data: bytes) -> str:
-        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+        return encode_unpadded(data)
 
     def sign(number: int) -> str:
         claims = {"sub": f"instance-{number}", "aud": _AUDIENCE, "iat": now, "exp": now + _LIFETIME_S}

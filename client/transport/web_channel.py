@@ -6,7 +6,6 @@ know which of the two they use. Failures have gRPC's statuses and phrases, which
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import http.client
 import math
@@ -28,6 +27,7 @@ from holdfast.client.transport.dialer import Dialer
 from holdfast.client.transport.grpc_errors import DETAILS_KEY, HTTP_STATUS_KEY, PORT_SELECTED_KEY
 from holdfast.client.transport.http_tls import tls_context
 from holdfast.common.http import USER_AGENT, HttpError, UntrustedCertificate
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 
 IDLE_MAX, IDLE_S_MAX = 8, 4.0
 """The number of idle connections, and their timeout. It is below common proxies' timeouts, which start at 5 s."""
@@ -288,7 +288,7 @@ def _frame(message: bytes) -> bytes:
 
 def _error_of(status: Mapping[str, str]) -> AioRpcError:
     try:
-        details = base64.b64decode(status.get(DETAILS_KEY, "") + "==")
+        details = decode_unpadded(status.get(DETAILS_KEY, ""), STANDARD, strict=False)
     except ValueError:
         details = b""
     code = _CODES.get(status.get("grpc-status", ""), StatusCode.UNKNOWN)

@@ -9,7 +9,6 @@ ceremony survives a leader change.
 from __future__ import annotations
 
 import asyncio
-import base64
 from collections.abc import Awaitable, Callable
 
 import msgspec
@@ -28,6 +27,7 @@ from holdfast.cluster.seal.ceremony import (
 from holdfast.cluster.seal.recipients import Recipients
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.common import insecure
+from holdfast.common.unpadded_base64 import STANDARD, encode_unpadded
 from holdfast.proto.errors import Conflict, InvalidArgument, PermissionDenied
 from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
@@ -225,7 +225,7 @@ def xor_encode(token: str, otp: str) -> str:
     """Return the token XORed with the OTP, in base64 without padding."""
     assert len(token) == len(otp), "the OTP was checked when the ceremony began"
     mixed = bytes(a ^ b for a, b in zip(token.encode("ascii"), otp.encode("ascii"), strict=True))
-    return base64.b64encode(mixed).decode("ascii").rstrip("=")
+    return encode_unpadded(mixed, STANDARD)
 
 
 def _encrypted(record: RootRecord, token: str) -> str:

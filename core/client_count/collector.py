@@ -13,6 +13,7 @@ from itertools import islice
 import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.client_count.settings import SETTINGS_PATH, Month, load_settings, month_of
 from holdfast.core.client_count.store import ACME, PAGE_CLIENTS, Client
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
@@ -161,4 +162,4 @@ def _non_entity_id(policies: Sequence[str], namespace_id: str) -> str:
 def _acme_id(identifiers: Sequence[tuple[str, str]]) -> str:
     """Return the ID that Vault gives all ACME orders for this set of identifiers."""
     text = "\u2668".join(f"[{name}]" for name in sorted(f"{kind}/{value}" for kind, value in identifiers))
-    return f"{ACME}.{base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).decode().rstrip('=')}"
+    return f"{ACME}.{encode_unpadded(hashlib.sha256(text.encode()).digest())}"

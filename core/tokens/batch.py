@@ -16,13 +16,12 @@ rotate-config -keep-terms` keeps old terms, and so their tokens.
 
 from __future__ import annotations
 
-import base64
-import binascii
 from collections.abc import Callable, Container
 from datetime import datetime
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.policy.templates import EntityPolicies
@@ -92,7 +91,7 @@ class BatchTokens:
         if identity is not None:
             payload = _PayloadWithIdentity(_FORMAT, **fields, identity=identity)
         plain = msgspec.msgpack.encode(payload)
-        token = BATCH_PREFIX + _base64url(self._barrier().encrypt(_purpose(scope), plain)) + _suffix(scope)
+        token = BATCH_PREFIX + encode_unpadded(self._barrier().encrypt(_purpose(scope), plain)) + _suffix(scope)
         if len(token) > BATCH_CHARS_MAX and identity is not None:
             raise Unavailable(
                 "this primary is fenced, and the login has too many groups or too much metadata to be served without"
@@ -129,12 +128,12 @@ class BatchTokens:
             return None
         if not token.endswith(_suffix(scope)):
             return None
-        text = token.removeprefix(BATCH_PREFIX).removesuffix(_suffix(scope)).encode(errors="replace")
+        text = token.removeprefix(BATCH_PREFIX).removesuffix(_suffix(scope))
         try:
-            envelope = base64.b64decode(text + b"=" * (-len(text) % 4), altchars=b"-_", validate=True)
-        except (binascii.Error, ValueError):
+            envelope = decode_unpadded(text)
+        except ValueError:
             return None
-        if _base64url(envelope).encode() != text:  # only the canonical encoding, so that its audit hash is unique
+        if encode_unpadded(envelope) != text:  # only the canonical encoding, so that its audit hash is unique
             return None
         try:
             try:
@@ -160,7 +159,3 @@ def _purpose(scope: Scope) -> bytes:
 
 def _suffix(scope: Scope) -> str:
     return "" if scope.is_root else f".{scope.id}"
-
-
-def _base64url(raw: bytes) -> str:
-    return base64.urlsafe_b64encode(raw).decode().rstrip("=")

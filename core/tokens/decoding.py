@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import base64
-
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
 from holdfast.proto.errors import InvalidArgument
@@ -17,7 +16,7 @@ _FIELDS = {
 async def _decode(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     encoded = ctx.data["encoded_token"].rstrip("=")
     try:
-        mixed = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
+        mixed = decode_unpadded(encoded, STANDARD)
         token = bytes(a ^ b for a, b in zip(mixed, ctx.data["otp"].encode(), strict=True)).decode("ascii")
     except ValueError:
         raise InvalidArgument(

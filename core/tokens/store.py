@@ -33,6 +33,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from holdfast.common.random_text import random_text
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
@@ -157,7 +158,9 @@ async def create(
 
     chosen: a custom token to use instead of a random one.
     """
-    token = chosen or TOKEN_PREFIX + _base64url(random_bytes(TOKEN_BYTES)) + ("" if scope.is_root else f".{scope.id}")
+    token = chosen or TOKEN_PREFIX + encode_unpadded(random_bytes(TOKEN_BYTES)) + (
+        "" if scope.is_root else f".{scope.id}"
+    )
     if await _awaits_salt(view):
         create_salt(view, random_bytes)
     hashes = await _hashes(view)
@@ -428,7 +431,3 @@ class _Hashes:
 
     def _hash(self, purpose: str, text: str) -> str:
         return self._keyed.hex(f"{purpose}:{text}".encode(errors="surrogatepass"))
-
-
-def _base64url(raw: bytes) -> str:
-    return base64.urlsafe_b64encode(raw).decode().rstrip("=")

@@ -11,8 +11,9 @@ Only the exact bytes that Vault issued are accepted, so that a token has no othe
 
 from __future__ import annotations
 
-import base64
 import hmac
+
+from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 
 PREFIX = "hvs."
 
@@ -30,10 +31,10 @@ def short_id(token: str, key: bytes) -> str | None:
     """Return the ID inside a long Vault token, or None if the token has another form or an invalid MAC."""
     text = token.removeprefix(PREFIX)
     try:
-        signed = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
+        signed = decode_unpadded(text)
     except ValueError:
         return None
-    if not signed.startswith(_HEADER) or base64.urlsafe_b64encode(signed).rstrip(b"=").decode() != text:
+    if not signed.startswith(_HEADER) or encode_unpadded(signed) != text:
         return None
     mac, field = signed[len(_HEADER) :][:_MAC_BYTES], signed[len(_HEADER) + _MAC_BYTES :]
     payload = field[2:]  # a payload is shorter than 128 bytes, so its length is one byte

@@ -13,6 +13,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 
+from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.crypto.jose import from_jws, to_jws
 from holdfast.core.plugin.internal.error_kinds import UNSUITABLE_KEY
@@ -119,7 +120,7 @@ def verify_signature(kind: KeyType, public: bytes, data: bytes, signature: bytes
 def encode_signature(signature: bytes, form: SignatureOptions) -> str:
     """Encode a signature as base64 (base64url for JWS), without the version prefix."""
     if form.marshaling == JWS:
-        return base64.urlsafe_b64encode(signature).rstrip(b"=").decode()
+        return encode_unpadded(signature)
     return base64.b64encode(signature).decode()
 
 
@@ -127,7 +128,7 @@ def decode_signature(text: str, form: SignatureOptions) -> bytes:
     """Decode a signature that `encode_signature` encoded. Raises InvalidArgument."""
     try:
         if form.marshaling == JWS:
-            return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+            return decode_unpadded(text)
         return base64.b64decode(text, validate=True)
     except (ValueError, binascii.Error):
         raise InvalidArgument(

@@ -8,10 +8,11 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.request import Operation
 from holdfast.gateways.azure import issuers, policies
 from holdfast.gateways.azure.policies import Policy
-from holdfast.gateways.azure.requests import from_base64, from_bytes, to_base64
+from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.times import to_unix
 from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
@@ -281,7 +282,7 @@ def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, An
         "tags": found["tags"],
     }
     if der:
-        shown["x5t"] = from_bytes(hashlib.sha1(der, usedforsecurity=False).digest())
+        shown["x5t"] = encode_unpadded(hashlib.sha1(der, usedforsecurity=False).digest())
     if "deleted_time" in found:
         shown["recoveryId"] = vault.url("deletedcertificates", found["name"])
         times = {"deletedDate": "deleted_time", "scheduledPurgeDate": "purge_time"}

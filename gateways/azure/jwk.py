@@ -9,7 +9,8 @@ import msgspec
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from holdfast.gateways.azure.requests import from_bytes, to_bytes
+from holdfast.common.unpadded_base64 import encode_unpadded
+from holdfast.gateways.azure.requests import to_bytes
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 
 _CURVES: dict[str, Callable[[], ec.EllipticCurve]] = {
@@ -101,8 +102,8 @@ def public(version: dict[str, Any]) -> dict[str, Any]:
             jwk = {
                 "kty": "EC",
                 "crv": f"P-{'256K' if isinstance(key.curve, ec.SECP256K1) else key.curve.key_size}",
-                "x": from_bytes(point.x.to_bytes(size, "big")),
-                "y": from_bytes(point.y.to_bytes(size, "big")),
+                "x": encode_unpadded(point.x.to_bytes(size, "big")),
+                "y": encode_unpadded(point.y.to_bytes(size, "big")),
             }
         else:
             jwk = {"kty": version["type"]}
@@ -154,4 +155,4 @@ def _read(text: str, name: str) -> int:
 
 
 def _number(value: int) -> str:
-    return from_bytes(value.to_bytes(-(-value.bit_length() // 8), "big"))
+    return encode_unpadded(value.to_bytes(-(-value.bit_length() // 8), "big"))

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.gateways.azure.config import VaultHost
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, timeout_of, token_of
@@ -133,7 +134,7 @@ def to_base64(text: str, field: str) -> str:
 def to_bytes(text: str, field: str) -> bytes:
     """Decode base64url."""
     try:
-        return base64.b64decode(text.rstrip("=") + "=" * (-len(text.rstrip("=")) % 4), altchars=b"-_", validate=True)
+        return decode_unpadded(text.rstrip("="))
     except (ValueError, binascii.Error):
         raise InvalidArgument(f"{field} must be base64url", field=field) from None
 
@@ -141,11 +142,6 @@ def to_bytes(text: str, field: str) -> bytes:
 def from_base64(text: Any) -> str:
     """Convert core's base64 to base64url."""
     return str(text).translate(_FOR_URLS)
-
-
-def from_bytes(value: bytes) -> str:
-    """Encode bytes as base64url."""
-    return base64.urlsafe_b64encode(value).rstrip(b"=").decode()
 
 
 _FOR_URLS = str.maketrans("+/", "-_", "=")

@@ -4,12 +4,12 @@ can be as sensitive as a secret.
 
 from __future__ import annotations
 
-import base64
 import binascii
 from collections.abc import Sequence
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.gateways.common.limits import (
     MOUNT_BYTES_MAX,
@@ -79,7 +79,7 @@ def check_page_size(page_size: int) -> int:
 
 def encode_page_token(last_name: str) -> str:
     """Return an opaque token that continues a list after `last_name`."""
-    return base64.urlsafe_b64encode(_PAGE_TOKEN_FORMAT + last_name.encode()).decode().rstrip("=")
+    return encode_unpadded(_PAGE_TOKEN_FORMAT + last_name.encode())
 
 
 def decode_page_token(token: str) -> str:
@@ -89,7 +89,7 @@ def decode_page_token(token: str) -> str:
     try:
         if len(token) > PAGE_TOKEN_BYTES_MAX:
             raise ValueError
-        raw = base64.b64decode(token + "=" * (-len(token) % 4), altchars=b"-_", validate=True)
+        raw = decode_unpadded(token)
         if not raw.startswith(_PAGE_TOKEN_FORMAT) or len(raw) < 2:
             raise ValueError
         name = raw[1:].decode()

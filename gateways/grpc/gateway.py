@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from base64 import b64encode
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from typing import Any
@@ -14,6 +13,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import DecodeError, Message
 from google.rpc import code_pb2, error_details_pb2, status_pb2  # type: ignore[import-untyped]
 
+from holdfast.common.unpadded_base64 import STANDARD, encode_unpadded
 from holdfast.gateways.asgi import Event, Receive, Scope, Send
 from holdfast.gateways.common.accounts import UNCOUNTED_BODY_BYTES, CallAccount
 from holdfast.gateways.common.call import Call
@@ -57,7 +57,7 @@ def status_headers(error: HoldfastError) -> Headers:
     return [
         (b"grpc-status", str(status.code).encode()),
         (b"grpc-message", quote(status.message, safe=_PLAIN).encode("ascii")),
-        (b"grpc-status-details-bin", b64encode(status.SerializeToString()).rstrip(b"=")),
+        (b"grpc-status-details-bin", encode_unpadded(status.SerializeToString(), STANDARD).encode()),
     ]
 
 

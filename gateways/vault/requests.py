@@ -13,6 +13,7 @@ from urllib.parse import unquote_plus
 import msgspec
 
 from holdfast.common.json_codec import parse_object, request_bytes_max
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.request import Operation
@@ -210,7 +211,7 @@ def _escape_ocsp_request(path: str) -> str:
     if "//" not in text and not text.endswith("/"):
         return path
     try:
-        der = base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
+        der = decode_unpadded(text, STANDARD)
     except ValueError:
         return path
     header_bytes = 2 + (der[1] & 0x7F if der[1:2] > b"\x80" else 0)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import base64
 import re
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.core.mounts.resolved_route import Routes
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.vault.requests import VaultRequest
@@ -45,7 +45,7 @@ def _plain_token(token: str) -> str:
     if (match := _JWT.fullmatch(token.strip())) is None:
         return token
     try:
-        claims = msgspec.json.decode(base64.urlsafe_b64decode(match[1] + "=="), type=_Claims)
+        claims = msgspec.json.decode(decode_unpadded(match[1], strict=False), type=_Claims)
     except (ValueError, msgspec.DecodeError, RecursionError):
         return token
     return claims.jti if claims.type == "wrapping" else token

@@ -26,6 +26,7 @@ from holdfast.common.gotemplate.values import (
     text,
     to_bytes,
 )
+from holdfast.common.unpadded_base64 import decode_unpadded
 
 LOOP_MAX = 100_000
 
@@ -60,7 +61,7 @@ def decode_base64(value: str, alphabet: bytes = b"+/") -> str:
     """Decode base64, which may be wrapped and may lack its padding. Raises TemplateError."""
     data = "".join(value.split())
     try:
-        return from_bytes(base64.b64decode(data + "=" * (-len(data) % 4), alphabet, validate=True))
+        return from_bytes(decode_unpadded(data, alphabet))
     except ValueError:
         raise TemplateError("the value is not valid base64") from None
 

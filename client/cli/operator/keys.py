@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import binascii
 import secrets
 import string
@@ -16,6 +15,7 @@ from holdfast.client.cli.output import table
 from holdfast.client.key_results import NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
 from holdfast.common.openpgp import decode_key_file
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 
 if TYPE_CHECKING:
@@ -361,7 +361,7 @@ def _root_show(app: App, status: RootStatus) -> None:
 def decode_token(encoded: str, otp: str) -> str:
     """Decode an OTP-encoded token. Raises LocalError if the OTP does not match."""
     try:
-        mixed = base64.b64decode(encoded.strip() + "=" * (-len(encoded.strip()) % 4), validate=True)
+        mixed = decode_unpadded(encoded.strip(), STANDARD)
     except binascii.Error:
         raise LocalError("the encoded token is not valid base64. Copy the whole line.", field="-decode") from None
     if len(mixed) != len(otp.encode()):

@@ -6,7 +6,6 @@ long as the older version exists.
 
 from __future__ import annotations
 
-import base64
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -25,6 +24,7 @@ from holdfast.cluster.seal.providers.contract import (
 from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_https
 from holdfast.common.tls import describe_failure, requests_session, tls_reason
+from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.storage.decoding import MALFORMED
 
 _NAME = re.compile(r"[0-9A-Za-z][0-9A-Za-z-]{1,22}[0-9A-Za-z]")
@@ -69,7 +69,7 @@ class AzureKeyVaultProvider:
     def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
         """Decrypt what Vault's seal encrypted with the same key. Older Vault releases stored it in base64url."""
         if _BASE64URL.fullmatch(ciphertext) and len(ciphertext) % 4 != 1:
-            ciphertext = base64.urlsafe_b64decode(ciphertext + b"==")
+            ciphertext = decode_unpadded(ciphertext.decode(), strict=False)
         return self._unwrap(ciphertext, key_id)
 
     def _unwrap(self, ciphertext: bytes, key_id: str) -> bytes:

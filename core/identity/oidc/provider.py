@@ -6,7 +6,6 @@ It can therefore reach only `userinfo`, which is open to every token and checks 
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import hmac
 import re
@@ -16,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.identity.context import identity_prefix, store_of
 from holdfast.core.identity.effective_identity import policies_of
 from holdfast.core.identity.fields import Name
@@ -355,7 +355,7 @@ def _verify_pkce(code: Code, verifier: str) -> bool:
         return not verifier
     if not re.fullmatch(r"[A-Za-z0-9._~-]{43,128}", verifier):
         return False
-    challenge = verifier if code.method == "plain" else _base64url(hashlib.sha256(verifier.encode()).digest())
+    challenge = verifier if code.method == "plain" else encode_unpadded(hashlib.sha256(verifier.encode()).digest())
     return hmac.compare_digest(challenge.encode(), code.challenge.encode())
 
 
@@ -363,11 +363,7 @@ def _half_hash(text: str, algorithm: str) -> str:
     """Return the left half of a hash, for the `at_hash` and `c_hash` claims."""
     name = {"256": "sha256", "384": "sha384"}.get(algorithm[-3:], "sha512")
     digest = hashlib.new(name, text.encode()).digest()
-    return _base64url(digest[: len(digest) // 2])
-
-
-def _base64url(raw: bytes) -> str:
-    return base64.urlsafe_b64encode(raw).decode().rstrip("=")
+    return encode_unpadded(digest[: len(digest) // 2])
 
 
 async def _subject(txn: Transaction, scope: Scope, entity_id: str) -> Subject | None:

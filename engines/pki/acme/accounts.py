@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.times import rfc3339
@@ -188,7 +189,7 @@ async def create_eab_key(ctx: HandlerContext, view: StorageView) -> Response:
     name, secret = records.new_id(ctx), _SECRET_START + ctx.random_bytes(32)
     binding = EabKey(secret=secret, directory=directory_name(ctx), created=rfc3339(ctx.now))
     records.save(view, f"acme/eab/{name}", binding)
-    return Response(data={"id": name, "key": jws.encode_base64url(secret), **_eab_to_response(binding)})
+    return Response(data={"id": name, "key": encode_unpadded(secret), **_eab_to_response(binding)})
 
 
 async def list_eab_keys(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 import hashlib
 import hmac
 import json
@@ -16,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.algorithms import get_default_algorithms
 from jwt.exceptions import InvalidKeyError
 
+from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.engines.pki.acme.problems import Problem, malformed
 
 _MEMBERS = {"RSA": ("e", "kty", "n"), "EC": ("crv", "kty", "x", "y"), "OKP": ("crv", "kty", "x")}
@@ -39,18 +38,13 @@ class Jws:
         return _object(self.payload, "payload")
 
 
-def encode_base64url(data: bytes) -> str:
-    """Encode bytes as unpadded base64url."""
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
 def decode_base64url(text: Any, what: str) -> bytes:
     """Decode unpadded base64url. Raise Problem if it is malformed."""
     try:
         if not isinstance(text, str) or "=" in text or not text.isascii():
             raise ValueError
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (ValueError, binascii.Error):
+        return decode_unpadded(text)
+    except ValueError:
         raise malformed(f"{what} is not base64url without padding") from None
 
 
@@ -84,7 +78,7 @@ def public_key(value: Any) -> str:
 
 def thumbprint(key: str) -> str:
     """Return the RFC 7638 thumbprint of a canonical JWK from `public_key`."""
-    return encode_base64url(hashlib.sha256(key.encode()).digest())
+    return encode_unpadded(hashlib.sha256(key.encode()).digest())
 
 
 def der_of(key: str) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.problems import Problem
@@ -27,7 +28,7 @@ async def ensure_hmac_key(ctx: HandlerContext, view: StorageView) -> None:
 async def new(ctx: HandlerContext, view: StorageView) -> str:
     """Return a new nonce."""
     body = int(ctx.now.timestamp()).to_bytes(_SIZES[0]) + ctx.random_bytes(_SIZES[1])
-    return jws.encode_base64url(body + await _mac(view, body))
+    return encode_unpadded(body + await _mac(view, body))
 
 
 async def use(ctx: HandlerContext, view: StorageView, nonce: object) -> None:

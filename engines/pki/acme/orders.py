@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.plugin import Caller, FeatureLevel, StorageView
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.engines.pki import encoding as forms
@@ -69,7 +70,7 @@ async def new_order(request: AcmeRequest) -> AcmeResponse:
             wildcard=wildcard,
             expires=expires,
             directory=request.directory.name,
-            tokens={challenge: jws.encode_base64url(request.ctx.random_bytes(32)) for challenge in challenges},
+            tokens={challenge: encode_unpadded(request.ctx.random_bytes(32)) for challenge in challenges},
         )
         authorizations.append(store.new_id(request.ctx))
         records.save(request.view, store.storage_path("authz", authorizations[-1]), authorization)

@@ -21,9 +21,10 @@ from holdfast.common import http
 from holdfast.common.network.connect import connect_first
 from holdfast.common.network.resolver import Resolved
 from holdfast.common.proxy import IpAddress, is_local, unmapped
+from holdfast.common.unpadded_base64 import encode_unpadded
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.engines.pki.acme import jws, tls_alpn
+from holdfast.engines.pki.acme import tls_alpn
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.proto.errors import Overloaded
 
@@ -69,7 +70,7 @@ def is_address_allowed(address: IpAddress, allowed: Sequence[str]) -> bool:
 
 
 async def _dns_01(challenge: Challenge) -> None:
-    expected = jws.encode_base64url(hashlib.sha256(challenge.answer.encode()).digest())
+    expected = encode_unpadded(hashlib.sha256(challenge.answer.encode()).digest())
     txt_records = await (await _lookups()).texts(f"_acme-challenge.{challenge.host}", challenge.resolver, STEP_S)
     if expected not in txt_records:
         raise Problem("incorrectResponse", "the TXT record of _acme-challenge does not match this challenge")

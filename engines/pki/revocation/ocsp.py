@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import functools
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
@@ -12,6 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
+from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.x509_reader import hash_name_and_key, parse_certificate
 from holdfast.core.plugin.internal.context import run_without_thread
@@ -37,7 +37,7 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     """Respond to an OCSP request, sent in the body or as base64 or base64url in the path."""
     text = ctx.fields.get("request", "").replace("_", "/").replace("-", "+")
     try:
-        request_der: bytes = ctx.data.get("request") or base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
+        request_der: bytes = ctx.data.get("request") or decode_unpadded(text, STANDARD)
         request = ocsp.load_der_ocsp_request(request_der)
         issuer_hashes, serial = (request.issuer_name_hash, request.issuer_key_hash), request.serial_number
         _ = request.hash_algorithm, request.extensions  # force parsing, to reject malformed requests here

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import secrets
 from collections.abc import Iterator, Mapping
@@ -12,6 +11,7 @@ from holdfast.client.migration.rehearsal.execution.api import Rejected
 from holdfast.client.migration.rehearsal.execution.trial import NAME, Mismatch, Skipped, Trial
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.translators.auth.common import copy_token_parameters
+from holdfast.common.unpadded_base64 import decode_unpadded
 
 _LOOPBACK = ["127.0.0.0/8", "::1/128"]
 
@@ -57,7 +57,7 @@ def use_identity_role(trial: Trial) -> Iterator[Mismatch]:
     if {"*", role["client_id"]}.isdisjoint(key.get("allowed_client_ids") or ()):
         raise Skipped("its key does not allow its client ID in Vault")
     response = trial.api.send("GET", f"{trial.prefix}oidc/token/{trial.name}", token=_create_entity_token(trial))
-    header, claims = (json.loads(base64.urlsafe_b64decode(f"{p}==")) for p in response["data"]["token"].split(".")[:2])
+    header, claims = (json.loads(decode_unpadded(p, strict=False)) for p in response["data"]["token"].split(".")[:2])
     expected_s = to_seconds(min(role["token_ttl"], key["verification_ttl"]))
     yield from trial.check_lifetime("an identity token", claims["exp"] - claims["iat"], expected_s)
     if claims["aud"] != role["client_id"]:
