@@ -86,12 +86,6 @@ def template_risks(name: str, patterns: Sequence[str]) -> list[insecure.Risk]:
     return []
 
 
-def reject_templates(name: str, patterns: Sequence[str]) -> None:
-    """Raise InvalidArgument if a role parameter contains an identity template."""
-    for risk in template_risks(name, patterns):
-        raise InvalidArgument(str(risk), field=name)
-
-
 class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
     """The fields that all roles have. params: the token parameters."""
 
