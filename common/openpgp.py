@@ -14,9 +14,8 @@ def dearmor(message: str) -> bytes | None:
     if not message.startswith("-----BEGIN PGP MESSAGE-----"):
         return None
     lines = message.partition("\n\n")[2].split()
-    return decode_unpadded(
-        "".join(takewhile(lambda line: not line.startswith(("=", "-")), lines)), STANDARD, strict=False
-    )
+    body = "".join(takewhile(lambda line: not line.startswith(("=", "-")), lines))
+    return decode_unpadded(body, STANDARD, strict=False)
 
 
 def decode_key_file(content: bytes) -> str:

@@ -158,9 +158,8 @@ async def create(
 
     chosen: a custom token to use instead of a random one.
     """
-    token = chosen or TOKEN_PREFIX + encode_unpadded(random_bytes(TOKEN_BYTES)) + (
-        "" if scope.is_root else f".{scope.id}"
-    )
+    suffix = "" if scope.is_root else f".{scope.id}"
+    token = chosen or TOKEN_PREFIX + encode_unpadded(random_bytes(TOKEN_BYTES)) + suffix
     if await _awaits_salt(view):
         create_salt(view, random_bytes)
     hashes = await _hashes(view)

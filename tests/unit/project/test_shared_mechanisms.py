@@ -1,0 +1,47 @@
+"""Jobs that many modules need have one implementation, in `common/`."""
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+from support.checkout import tracked
+
+ROOT = Path(__file__).resolve().parents[3]
+PACKAGES = ("common", "storage", "cluster", "core", "engines", "auth", "audit_devices", "gateways", "server", "client")
+
+MECHANISMS = {
+    "common/files.py": (
+        r"os\.fsync\(|os\.replace\b|(?:partial|temporary|fresh)\)?\.replace\(",
+        {
+            "client/agent/files.py": "sets the owner, and Windows permissions",
+            "client/cli/policy.py": "edits the user's source file, on any file system",
+            "client/config.py": "checks the permissions before it writes the token",
+            "client/snapshot_files.py": "streams a snapshot",
+            "cluster/snapshot/spool.py": "streams a snapshot",
+            "server/diagnose/data_folder.py": "measures the latency",
+            "server/recovery/data_folders.py": "creates a report, also where hard links are not supported",
+            "server/replication/recovery_log.py": "appends",
+            "server/rollback/backup.py": "streams a snapshot",
+            "server/snapshots/schedule.py": "streams a snapshot",
+            "server/snapshots/targets.py": "streams a snapshot",
+            "storage/rocksdb_home.py": "streams a snapshot",
+        },
+    ),
+    "common/tasks.py": (r"add_done_callback\(.*\.discard\)", {}),
+    "common/unpadded_base64.py": (r"""b64encode\(.*strip\(b?["']=|-len\(.*\) % 4|b64decode\(.*==["']""", {}),
+}
+"""For each module, a pattern that reveals its job, and the other modules that may match, with the reason."""
+
+
+@cache
+def read_sources() -> dict[str, str]:
+    paths = tracked(*(f"{package}/*.py" for package in PACKAGES))
+    return {str(path.relative_to(ROOT)): path.read_text() for path in paths}
+
+
+@pytest.mark.parametrize("module", MECHANISMS)
+def test_no_other_module_repeats_a_shared_mechanism(module: str) -> None:
+    pattern, exceptions = MECHANISMS[module]
+    matching = {name for name, text in read_sources().items() if re.search(pattern, text)}
+    assert matching == {module, *exceptions}, f"use {module}"
