@@ -85,7 +85,7 @@ class NetworkGuard:
         *,
         runtime: Runtime,
         on_rejected: DenialListener | None = None,
-        event: Callable[..., None] | None = None,
+        event: Callable[..., object] | None = None,
     ) -> None:
         self.report = Report()
         self._runtime = runtime
