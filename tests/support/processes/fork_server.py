@@ -230,7 +230,7 @@ def _serve(client: socket.socket) -> dict[str, Any] | None:
 
 
 def _main() -> None:
-    for module in ("node", "pki"):
+    for module in ("node", "certificates.pki"):
         importlib.import_module(f"holdfast.server.{module}")
 
     signal.signal(signal.SIGINT, signal.default_int_handler)
