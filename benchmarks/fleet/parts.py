@@ -14,7 +14,7 @@ ROUNDS = 5
 SECONDS = 5.0
 """The least that a published run may have."""
 
-RELEASE = "0.6.0"
+RELEASE = "0.7.0"
 
 
 @dataclass(frozen=True)
