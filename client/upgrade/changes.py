@@ -27,6 +27,11 @@ def _to_advice(action: str) -> str:
     return action and re.sub(r"\[([^]]*)]\([^)]*\)|\*\*", r"\1", action) + "."
 
 
+def _declared_changes(release: str) -> tuple[Change, ...]:
+    declared = corrections.load_corrections(release)
+    return tuple(Change(one.area.replace("`", ""), one.check, _to_advice(one.action)) for one in declared)
+
+
 _CLIENTS = "your clients and scripts"
 _DEPLOYMENT = "your deployment and monitoring"
 _TERRAFORM = "your Terraform configuration"
@@ -53,9 +58,7 @@ PRECONDITIONS = (
 )
 
 CHANGES: Mapping[str, Sequence[Change]] = {
-    corrections.RELEASE: tuple(
-        Change(one.area.replace("`", ""), one.check, _to_advice(one.action)) for one in corrections.load_corrections()
-    ),
+    **{release: _declared_changes(release) for release in corrections.PACKAGES},
     "0.5.0": (
         Change("credentials of other namespaces", _CLIENTS),
         Change("revocations that did nothing", _CLIENTS),
@@ -251,5 +254,5 @@ CHANGES: Mapping[str, Sequence[Change]] = {
 }
 """By the last release that has the earlier behaviour."""
 
-SUPPORTED_LEVELS = {"0.6.0": 5, "0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
+SUPPORTED_LEVELS = {"0.7.0": 6, "0.6.0": 5, "0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
 """The highest feature level of each release, by which a member's release is recognized."""

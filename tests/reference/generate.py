@@ -54,8 +54,10 @@ def main() -> None:
     for name, text in pages.items():
         (FOLDER / name).parent.mkdir(exist_ok=True)
         (FOLDER / name).write_text(text)
-    for table in (*SOURCE_TABLES, upgrade_notes):
+    for table in SOURCE_TABLES:
         table.FILE.write_text(table.source())
+    for page in upgrade_notes.PAGES:
+        page.file.write_text(page.source())
 
 
 if __name__ == "__main__":

@@ -1,28 +1,55 @@
-"""Generates the last release's page of the upgrade notes from the declared corrections."""
+"""Generates the pages of the upgrade notes from the declared corrections."""
+
+from dataclasses import dataclass
+from pathlib import Path
 
 from support.checkout import ROOT
 
-from holdfast.client.upgrade.corrections import RELEASE, load_corrections
+from holdfast.client.upgrade.corrections import PACKAGES, load_corrections
 from reference.markdown import table
 
-FILE = ROOT / f"docs/operations/upgrade-notes/from-{RELEASE}.md"
-
-_OPENING = f"""<!-- `make reference` generates this page from client/upgrade/corrections. Do not edit it. -->
-# Upgrading from {RELEASE}
+_NOTICE = "<!-- `make reference` generates this page from client/upgrade/corrections. Do not edit it. -->"
+_STEPS = """\
 1. Follow the [security advisories](../../../SECURITY.md#advisories). An upgrade does not undo what those faults did.
 2. Run [`upgrade-check`](../upgrade-check.md), which names the affected objects for each row that is checked.
 3. Read the other rows that have an action. Those for security come first.
-
-The [upgrade notes](../upgrade-notes.md) explain the table.
 """
 
 
-def source() -> str:
-    """Return what the page should contain. The corrections' links are relative to docs/operations."""
-    rows = [
-        (one.area, one.change, one.action, one.reason, "yes" if callable(one.check) else "no")
-        for one in sorted(load_corrections(), key=lambda one: (not one.action, one.reason != "security"))
-    ]
-    changes = table(("area", "change", "what to do", "reason", "checked"), rows)
-    changes = changes.replace("](#", "](upgrade-notes.md#").replace("](", "](../")
-    return f"{_OPENING}\n{changes}\n"
+@dataclass(frozen=True)
+class Page:
+    """The page for the users of a release."""
+
+    release: str
+    next_release: str | None
+    """None for the last release."""
+
+    @property
+    def file(self) -> Path:
+        return ROOT / f"docs/operations/upgrade-notes/from-{self.release}.md"
+
+    def source(self) -> str:
+        """Return what the page should contain."""
+        heading = f"{_NOTICE}\n# Upgrading from {self.release}\n"
+        later = ""
+        if self.next_release:
+            later = f"The changes [from {self.next_release}](from-{self.next_release}.md) apply too. "
+        if changes := self._format_changes():
+            return (
+                f"{heading}{_STEPS}\n{later}The [upgrade notes](../upgrade-notes.md) explain the table.\n\n{changes}\n"
+            )
+        return f"{heading}The next version changes no behavior. {later}Follow the [upgrade procedure](../upgrade.md).\n"
+
+    def _format_changes(self) -> str:
+        """The corrections' links are relative to docs/operations."""
+        rows = [
+            (one.area, one.change, one.action, one.reason, "yes" if callable(one.check) else "no")
+            for one in sorted(
+                load_corrections(self.release), key=lambda one: (not one.action, one.reason != "security")
+            )
+        ]
+        changes = table(("area", "change", "what to do", "reason", "checked"), rows)
+        return changes.replace("](#", "](upgrade-notes.md#").replace("](", "](../")
+
+
+PAGES = [Page(release, next_release) for release, next_release in zip(PACKAGES, (None, *PACKAGES), strict=False)]

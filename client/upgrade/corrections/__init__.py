@@ -17,6 +17,8 @@ with the release accepts (`make compare-releases`). The modules of this package 
             ),
         ),
     )
+
+At a release, the modules move to a subpackage, such as `from_0_6`, which `PACKAGES` then lists.
 """
 
 from __future__ import annotations
@@ -26,12 +28,16 @@ import pkgutil
 
 from holdfast.client.upgrade.corrections.declaration import Correction
 
-RELEASE = "0.6.0"
+RELEASE = "0.7.0"
 """The last release that has the earlier behavior."""
 
+PACKAGES = {RELEASE: __name__, "0.6.0": f"{__name__}.from_0_6"}
+"""The package that declares the changes between each release and the next, newest first."""
 
-def load_corrections() -> tuple[Correction, ...]:
-    """Return the corrections of all areas, in the order of their modules' names."""
-    names = sorted(module.name for module in pkgutil.iter_modules(__path__) if module.name != "declaration")
-    modules = [importlib.import_module(f"{__name__}.{name}") for name in names]
+
+def load_corrections(release: str = RELEASE) -> tuple[Correction, ...]:
+    """Return the corrections that the version after `release` makes, in the order of their modules' names."""
+    package = importlib.import_module(PACKAGES[release])
+    names = sorted(module.name for module in pkgutil.iter_modules(package.__path__) if not module.ispkg)
+    modules = [importlib.import_module(f"{package.__name__}.{name}") for name in names if name != "declaration"]
     return tuple(correction for module in modules for correction in module.CORRECTIONS)

@@ -3,5 +3,5 @@ name: holdfast
 description: A Holdfast cluster, a secret store with the API of Vault
 type: application
 version: 0.2.0
-appVersion: "0.7.0"
+appVersion: "0.8.0"
 kubeVersion: ">=1.27.0-0"

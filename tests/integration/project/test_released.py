@@ -13,12 +13,24 @@ import pytest
 from support.processes.command import run_cli
 from support.processes.http_node import Node
 from support.processes.running import Running, eventually
-from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, api_surface, extract, self_initialized, source_path
+from support.released import (
+    LAST_RELEASE,
+    RELEASED,
+    RELEASES,
+    SUPPORTED_LEVELS,
+    api_surface,
+    extract,
+    rewound,
+    self_initialized,
+    source_path,
+)
 from support.released import level_2 as released_level_2
 from support.released import level_3 as released_level_3
 from support.released import level_4 as released_level_4
 from support.released import level_5 as released_level_5
+from support.released import level_6 as released_level_6
 from support.released import state as released_state
+from support.released.source_names import find_loggers
 from support.released.surface import surface
 
 from holdfast.client.local import LocalCluster
@@ -45,6 +57,12 @@ def test_the_grpc_services_of_a_release_are_not_broken(commit: str) -> None:
     against = RELEASED / f"protocol-{commit}.binpb"
     done = subprocess.run([BIN / "buf", "breaking", "--against", against], cwd=ROOT, capture_output=True, text=True)
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
+
+
+def test_released_logger_names_remain() -> None:
+    released = find_loggers(source_path(LAST_RELEASE))
+    assert len(released) > 100
+    assert sorted(released - find_loggers(ROOT / "src")) == [], "a moved module passes its former name to get_logger"
 
 
 class Command:
@@ -137,15 +155,22 @@ def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> No
         released_state.check(node, facts)
 
 
-CHECKS = {"0.3.0": released_level_2, "0.4.0": released_level_3, "0.5.0": released_level_4, "0.6.0": released_level_5}
+CHECKS = {
+    "0.3.0": released_level_2,
+    "0.4.0": released_level_3,
+    "0.5.0": released_level_4,
+    "0.6.0": released_level_5,
+    "0.7.0": released_level_6,
+}
 
 
 def node_for_archive(root: Path, data: Path | None = None) -> Node:
-    """Return a node with the plugin and the settings that the archives need."""
+    """Return a node with the plugins and the settings that the archives need."""
     node = Node(root, data)
     node.configure(azure={"domain": released_level_5.AZURE_DOMAIN})
     (root / "revoked").mkdir()  # before the start, because one more failure would delay a revocation for minutes
     released_level_4.add_accounts_plugin(node, root / "revoked")
+    released_level_6.add_buckets_plugin(node)
     return node
 
 
@@ -196,7 +221,7 @@ def test_released_snapshot_works_in_a_new_cluster(release: str, archive, tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_released_drill_returns_to_its_safety_copy(archive, tmp_path: Path) -> None:
     folder = archive[0] / "drill"
     with node_for_archive(tmp_path / "upgraded", folder / "data") as node:
@@ -204,11 +229,28 @@ def test_released_drill_returns_to_its_safety_copy(archive, tmp_path: Path) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.6.0"])
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
 def test_released_self_initialized_cluster_unseals_and_repairs_its_restore(archive, tmp_path: Path) -> None:
     folder, facts = archive
     with self_initialized.SelfInitializedNode(tmp_path / "upgraded", folder / "unattended") as node:
         self_initialized.check(node, facts["unattended"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0.7.0"])
+def test_released_rewound_cluster_recovers_its_keys(archive, tmp_path: Path) -> None:
+    folder, facts = archive
+    with Node(tmp_path / "upgraded", folder / "rewound/data") as node:
+        rewound.check(node, facts["rewound"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0.7.0"])
+def test_released_snapshot_of_a_rewound_cluster_recovers_its_keys(archive, tmp_path: Path) -> None:
+    folder, facts = archive
+    with Node(tmp_path / "restored") as node:
+        node.restore(folder / "rewound/state.hfsnap", folder / "rewound/keys.json")
+        rewound.check(node, facts["rewound"])
 
 
 @pytest.mark.slow

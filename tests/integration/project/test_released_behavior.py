@@ -9,7 +9,7 @@ import pytest
 from support.release_comparison.comparison import Result, compare_releases
 from support.release_comparison.installation import BUILD
 from support.release_comparison.sequences import AREAS, RequestSequence, shorten
-from support.released import LAST_RELEASE, source_path
+from support.released import LAST_RELEASE, RELEASES, source_path
 from support.virtual.races.steps import delete, read, write
 
 from holdfast.client.upgrade import corrections
@@ -24,6 +24,14 @@ NEWER = os.environ.get("HOLDFAST_COMPARE_NEWER") or BUILD
 SELECTED_AREAS = os.environ.get("HOLDFAST_COMPARE_AREAS", "").split() or AREAS
 
 
+def declared_differences(older: str, newer: str) -> list[Difference]:
+    """Return what the corrections between two versions accept."""
+    versions = [*RELEASES, BUILD]
+    corrected = [one for one in versions[versions.index(older) : versions.index(newer)] if one in corrections.PACKAGES]
+    applying = [correction for release in corrected for correction in corrections.load_corrections(release)]
+    return [difference for correction in applying for difference in correction.differences]
+
+
 def assert_no_findings(results: list[Result], seed: int) -> None:
     if reports := [result.describe() for result in results if result.findings]:
         advice = "Restore the behavior, or declare it in client/upgrade/corrections."
@@ -36,8 +44,7 @@ def assert_no_findings(results: list[Result], seed: int) -> None:
 @pytest.mark.parametrize("seed", range(int(_FIRST or 1), int(_LAST) + 1))
 def test_every_difference_is_an_addition_or_a_declared_correction(seed: int) -> None:
     assert set(SELECTED_AREAS) <= set(AREAS), f"the areas are: {' '.join(AREAS)}"
-    applying = corrections.load_corrections() if (OLDER, NEWER) == (corrections.RELEASE, BUILD) else ()
-    declared = [difference for correction in applying for difference in correction.differences]
+    declared = declared_differences(OLDER, NEWER)
     with compare_releases(OLDER, NEWER) as comparison:
         results = comparison.run(seed, declared, SELECTED_AREAS, list if REQUESTED_SEEDS else shorten)
     assert_no_findings(results, seed)

@@ -19,85 +19,17 @@ from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow
 
-GATED: dict[str, str] = {
-    "core.vault_mode.state:Setting.omits_unset": "only a new cluster sets it without `stores_omission_of_unset_fields`",
-    "core.identity.records:Alias.site": "only mounts with `local_aliases` have sites",
-    "core.identity.records:Entity.former_names": "a rename or a merge stores it from level 6",
-    "core.identity.records:Entity.merged_names": "`merge` stores it from level 6",
-    "core.mounts.table:Mount.local_aliases": "the parameter needs level 6",
-    "auth.azure.engine:Role.vault_matching": "the parameter needs level 6",
-    "auth.gcp.engine:Role.vault_matching": "the parameter needs level 6",
-    "auth.radius:Config.reauthenticate_on_renewal": "the parameter needs level 6",
-    "engines.aws.records:Role.vault_session_names": "the parameter needs level 6",
-    "core.leases.obligations:KeptObligation": "it contains an `Obligation`",
-    "core.plugin.obligations:Obligation": "`ObligationStore.save` writes the release's records below level 6",
-    "core.tokens.batch:_PayloadWithIdentity": "`resolve_unstored_identity` returns None below level 6",
-    "engines.pki.cluster_urls:ClusterUrls": "`write` rejects an override below level 6",
-    "engines.pki.revocation.freshness:Heartbeat": "max_staleness is rejected below level 6",
-    "engines.pki.revocation.ledger:RevocationPage.reasons": "`publish` drops a reason below level 6",
-    "engines.pki.revocation.ledger:SameSerial": "`publish` rejects such a certificate below level 6",
-    "engines.pki.records:Certificate.reason": "`publish` drops a reason below level 6",
-    "engines.pki.records:CrlSettings.max_staleness_s": "max_staleness is rejected below level 6",
-    "engines.pki.records:Issuer.revocation_reason": "a reason is rejected below level 6",
-    "core.identity.oidc.records:Provider.keep_session": "`_write_provider` stores it from level 6",
-    "cluster.seal.providers.baselines:Baselines": "`prepare` writes nothing below level 6",
-    "cluster.seal.providers.records:PreviousWrap": "`ProviderWraps.enrol` replaces no wrap below level 6",
-    "cluster.seal.providers.records:ProviderRecord.previous": "`ProviderWraps.enrol` replaces no wrap below level 6",
-    "engines.ssh.authorities:Authority.name": "the issuer routes write nothing below level 6",
-    "core.plugin.helpers.crypto.totp:Key.created": "`creation_time` is unset below level 6",
-    "core.plugin.helpers.crypto.totp:Key.enabled": "the parameter and the flags that set it need level 6",
-    "core.plugin.helpers.crypto.totp:Key.validate_only": "adopt_keys is rejected below level 6",
-    "engines.ssh.authorities:Authority.enabled": "the issuer routes and the merges that set it need level 6",
-    "engines.ssh.authorities:Authority.default_since": "`creation_time` is unset below level 6",
-    "engines.pki.records:Key.enabled": "the parameter and the flags that set it need level 6",
-    "engines.pki.managed.model:ManagedCertificate.borrowed_hsm_keys": "recover_as is rejected below level 6",
-    "engines.pki.managed.model:Version.is_adopted": "adopt_keys is rejected below level 6",
-    "engines.transform.records:Transformation.created": "`creation_time` is unset below level 6",
-    "engines.transform.records:Transformation.decode_only": "the parameter and adopt_keys need level 6",
-    "engines.ssh.role:Role.issuer_ref": "`write_role` rejects it below level 6",
-    "engines.transit.keyring:Key.counter_kdf": "`check_restorable` rejects such a key below level 6",
-    "engines.transit.keyring:Key.duplicates_dismissed_through": "a dismissal is rejected below level 6",
-}
+GATED: dict[str, str] = {}
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
-SEPARATE: dict[str, str] = {
-    "core.leases.repointing:Repointing": "previous-servers/, which the release deletes like a deleted connection",
-    "core.leases.repointing:_Progress": "local/repointed/, which the release does not list",
-    "core.plugin.left_in_place:LeftInPlace": "local/left-in-place/, which is only displayed",
-    "engines.transform.records:History": "history/, which only rejects values, and only for the key that it names",
-    "engines.pki.revocation.freshness:Floor": "upkeep/floor, which applies only to the index revision that it names",
-    "engines.pki.revocation.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
-    "engines.pki.issuers.reconciliation:Review": "upkeep/review, the cursor of a pass that the next level repeats",
-    "core.restore.differences:Difference": "local/restore/difference/, which the release does not list",
-}
+SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
-NOT_STORED: set[str] = {
-    "engines.aws.client:AccessKey",
-    "cluster.raft.consensus:ConsensusStatus",
-    "cluster.raft.messages:LogReport",
-    "cluster.raft.messages:ReadIndex",
-    "cluster.raft.messages:ReadIndexReply",
-    "server.clock_sync:_Leader",
-    "server.clock_sync:_Query",
-    "server.clock_sync:_Reading",
-    "server.config:TelemetryConfig",
-    "server.purge_hold:Hold",
-    "server.purge_hold:_Saved",
-    "cluster.seal.providers.declarations:Difference",
-    "cluster.seal.providers.health:ProviderStatus",
-    "cluster.seal.providers.requests:ProviderRequest",
-    "server.provider_enrolment:MemberReport",
-    "server.initialization.survey:NodeReport",
-}
+NOT_STORED: set[str] = set()
 """The new or changed types that are only messages, settings or values in memory."""
 
-MOVED: dict[str, str] = {
-    "engines.pki.revocation.ledger:RevocationPage": "engines.pki.revocation:RevocationPage",
-    "engines.pki.revocation.ledger:Revocations": "engines.pki.revocation:Revocations",
-    "engines.ssh.authorities:Authority": "engines.ssh.engine:Authority",
-}
-"""The release's name for each type that was moved or renamed."""
+MOVED: dict[str, str] = {}
+"""The release's name for each type that was renamed, or whose move `find_moved_classes` cannot follow."""
 
 
 def type_of(name: str) -> str:

@@ -3,7 +3,7 @@
 import itertools
 import re
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 import pytest
 import requests
@@ -19,7 +19,10 @@ EXEMPT: dict[Parameter, str] = {}
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
 
-ACTIONS: dict[Parameter, dict[str, object]] = {
+ACTIONS: dict[Parameter, dict[str, object]] = {}
+"""A request for each new parameter of a route that cannot be read back, and so has no generated writes."""
+
+LEVEL_6_ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("transform/template/sample", "force"): {"force": True},
     Parameter("transform/transformation/sample", "force"): {"force": True},
     Parameter("transform/transformations/fpe/sample", "force"): {"force": True},
@@ -38,7 +41,7 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("pki/revoke", "reason"): {"reason": "superseded"},
     Parameter("pki/revoke-with-key", "reason"): {"reason": "superseded", "private_key": "unused"},
 }
-"""A request for each new parameter of a route that cannot be read back, and so has no generated writes."""
+"""The same for the parameters that 0.7.0 added."""
 
 CORRECTED: dict[Parameter, str] = {}
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
@@ -52,11 +55,11 @@ def nodes() -> Iterator[NodePair]:
         yield pair
 
 
-def find_ungated(nodes: NodePair) -> set[Parameter]:
+def find_ungated(nodes: NodePair, bodies: Mapping[Parameter, dict[str, object]] = ACTIONS) -> set[Parameter]:
     """Return the new parameters, except those whose write is rejected for the cluster's feature level."""
     new = nodes.new_parameters()
     gated = set()
-    actions = (Write(parameter, parameter.route, "", [body]) for parameter, body in ACTIONS.items())
+    actions = (Write(parameter, parameter.route, "", [body]) for parameter, body in bodies.items())
     for write in itertools.chain(actions, nodes.writes(new.__contains__)):
         _, response = nodes.send("POST", write.path, write.bodies[0])
         if not response.ok and "feature level" in response.text:
@@ -104,6 +107,13 @@ def test_writes_have_the_results_of_the_last_release(nodes: NodePair, enabled: b
     print(len(results), "parameters were compared")
     assert {key: problem for key, problem in results.items() if problem and key not in CORRECTED} == {}
     assert len(results) > 700 / one_in
+
+
+@pytest.mark.exhaustive
+def test_parameters_that_0_6_0_lacks_are_rejected_at_its_level() -> None:
+    with node_pair("0.6.0") as nodes:
+        assert LEVEL_6_ACTIONS.keys() <= nodes.new_parameters()
+        assert find_ungated(nodes, LEVEL_6_ACTIONS | ACTIONS) == set(EXEMPT)
 
 
 @pytest.mark.exhaustive

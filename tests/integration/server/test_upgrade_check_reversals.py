@@ -4,7 +4,7 @@ import pytest
 from support.processes.running import eventually, running_cluster
 from support.released import install
 
-from holdfast.client.upgrade.corrections.reversals import find_doubtful_transformations, find_long_lived_tokens
+from holdfast.client.upgrade.corrections.from_0_6.reversals import find_doubtful_transformations, find_long_lived_tokens
 from holdfast.client.upgrade.survey import Survey
 
 pytestmark = pytest.mark.slow

@@ -26,6 +26,7 @@ class Node:
     def __init__(self, root: Path, data: Path | None = None) -> None:
         self.root, self.token = root, ""
         self._cluster = LocalCluster.create(root, 1)
+        self._plugins: list[str] = []
         self._keys_file = (root if data is None else data.parent) / "keys.json"
         node = self._cluster.nodes[0]
         self.port, self.ca = node.api_port, str(self._cluster.ca_file)
@@ -43,7 +44,8 @@ class Node:
         """Load a Python plugin from a directory at the next start."""
         node = self._cluster.nodes[0]
         node.environment |= environment | {"PYTHONPATH": f"{directory}:{os.environ['PYTHONPATH']}"}
-        self.configure(plugins=[name])
+        self._plugins.append(name)
+        self.configure(plugins=self._plugins)
 
     def __enter__(self) -> Node:
         self._cluster.start()

@@ -20,8 +20,9 @@ RELEASES = {
     "0.4.0": "63e784e5",
     "0.5.0": "bb27d465",
     "0.6.0": "0b0592b6",
+    "0.7.0": "40ccea7c",
 }
-SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5}
+SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6}
 LAST_RELEASE = list(RELEASES)[-1]
 
 _SOURCES = Path(sys.prefix, "released-sources")

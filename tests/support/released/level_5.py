@@ -21,7 +21,7 @@ from support.released.state import FIRST_EXPIRY_S
 AZURE_DOMAIN = "vault.example.com"
 """The audience of the archive's bearer tokens. It is used only in the Host header."""
 
-_MANAGED = "shop/pki/managed"
+MANAGED = "shop/pki/managed"
 
 check_primary = level_4.check_primary
 
@@ -94,31 +94,31 @@ def check_managed_identity(node: Node, own_tenant: str, other_tenant: str) -> No
 
 
 def check_network_rules(node: Node) -> None:
-    for path in ("shop/secret/data/db", "shop/transit/keys/noticed", f"{_MANAGED}/certificates/web/1"):
+    for path in ("shop/secret/data/db", "shop/transit/keys/noticed", f"{MANAGED}/certificates/web/1"):
         assert node.accepts("GET", f"/v1/{path}"), path
         assert node.http("GET", f"/v1/{path}", source="127.0.1.1")[0] == 403, path
 
 
 def check_certificate_versions(node: Node) -> None:
     """Each version keeps its format and export rule when a sixth is added."""
-    node.write(f"{_MANAGED}/certificates/web", months=1)
+    node.write(f"{MANAGED}/certificates/web", months=1)
     key_loaders = {
         1: lambda value: load_pem_private_key(value.encode(), None),
         2: lambda value: pkcs12.load_pkcs12(base64.b64decode(value), b"").key,
     }
     for number, load_key in key_loaders.items():
-        exported = node.read(f"{_MANAGED}/private/web/{number}")
+        exported = node.read(f"{MANAGED}/private/web/{number}")
         certificate = x509.load_pem_x509_certificate(exported["certificate"].encode())
         assert load_key(exported["value"]).public_key() == certificate.public_key()
     for number in (3, 4, 5, 6):  # 4 is disabled, and the others are not exportable
-        assert node.http("GET", f"/v1/{_MANAGED}/private/web/{number}")[0] == 400, number
+        assert node.http("GET", f"/v1/{MANAGED}/private/web/{number}")[0] == 400, number
 
 
 def check_deleted_pending_certificate(node: Node, csr: str) -> None:
     signed = node.write("pki/sign/web", csr=csr, ttl="1h")
-    node.write(f"{_MANAGED}/recover/pending")
-    node.write(f"{_MANAGED}/merge/pending", certificates=signed["certificate"])
-    assert node.read(f"{_MANAGED}/private/pending/1")["value"]
+    node.write(f"{MANAGED}/recover/pending")
+    node.write(f"{MANAGED}/merge/pending", certificates=signed["certificate"])
+    assert node.read(f"{MANAGED}/private/pending/1")["value"]
 
 
 def check_revocation_queues(node: Node) -> None:

@@ -4,16 +4,19 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import msgspec
+from support.checkout import ROOT
 from support.released import source_path
 from support.released.record_codec import describe, name_of, run_release
+from support.released.source_names import find_moved_classes
 
 UNKNOWN_TYPE = "the release has no such type"
 
 
 class RecordComparison:
-    """records: the encoded records of each type, if any. moved: the release's name for each moved type."""
+    """records: the encoded records of each type, if any. moved: the release's name for each renamed type."""
 
     def __init__(self, release: str, records: Mapping[type, list[bytes]], moved: Mapping[str, str]) -> None:
+        moved = {**find_moved_classes(source_path(release), ROOT / "src"), **moved}
         names = {kind: moved.get(name_of(kind), name_of(kind)) for kind in records}
         assert len(set(names.values())) == len(names), "two types have the same name in the release"
         released = run_release(source_path(release), {names[kind]: own for kind, own in records.items()})

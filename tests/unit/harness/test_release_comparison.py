@@ -15,7 +15,7 @@ from support.inputs.client_certificates import Authority
 from support.release_comparison.fields import HAS_PRIVATE_KEY, flatten
 from support.release_comparison.judge import Finding, Outcome, find_undeclared
 
-from holdfast.client.upgrade.corrections import load_corrections
+from holdfast.client.upgrade.corrections import PACKAGES, load_corrections
 from holdfast.client.upgrade.corrections.declaration import Difference
 
 CA = Authority()
@@ -171,8 +171,9 @@ def test_only_a_write_that_one_release_rejects_ends_the_sequence(is_write: bool,
     assert [finding.label for finding in find_undeclared([older], [newer], (), vault_mode=False)] == labels
 
 
-def test_declared_differences_name_their_requests_and_fields() -> None:
-    for correction in load_corrections():
+@pytest.mark.parametrize("release", PACKAGES)
+def test_declared_differences_name_their_requests_and_fields(release: str) -> None:
+    for correction in load_corrections(release):
         for difference in correction.differences:
             assert not any(re.fullmatch(difference.request, f"{verb} other") for verb in ("GET", "POST")), correction
             assert not re.fullmatch(difference.field, "other"), correction

@@ -10,7 +10,7 @@ from support.released import LAST_RELEASE, RELEASES, SUPPORTED_LEVELS
 
 from holdfast import __version__
 from holdfast.client.cli.operator import feature_level
-from holdfast.client.upgrade import changes, checks
+from holdfast.client.upgrade import changes, checks, corrections
 from holdfast.engines.database.postgresql_connections import FILE_OPTIONS, PLAIN_OPTIONS
 from holdfast.storage.feature_level import NEWEST_LEVEL
 
@@ -24,9 +24,13 @@ def test_every_row_is_checked_or_reported_as_not_checked(release: str) -> None:
     assert all(change.advice for change in changes.CHANGES[release] if callable(change.check))
 
 
-def test_page_of_the_last_release_is_current() -> None:
-    assert upgrade_notes.RELEASE == LAST_RELEASE
-    assert upgrade_notes.FILE.read_text() == upgrade_notes.source(), "run `make reference`"
+def test_corrections_are_declared_against_the_last_release() -> None:
+    assert corrections.RELEASE == LAST_RELEASE
+
+
+@pytest.mark.parametrize("page", upgrade_notes.PAGES, ids=lambda page: page.release)
+def test_generated_page_is_current(page: upgrade_notes.Page) -> None:
+    assert page.file.read_text() == page.source(), "run `make reference`"
 
 
 def test_command_knows_the_feature_levels() -> None:

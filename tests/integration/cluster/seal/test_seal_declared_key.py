@@ -20,7 +20,7 @@ from support.released import install
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
-from holdfast.client.upgrade.corrections.seals import find_differing_seals
+from holdfast.client.upgrade.corrections.from_0_6.seals import find_differing_seals
 from holdfast.client.upgrade.survey import Survey
 from holdfast.server.upgrade.node import review_node
 

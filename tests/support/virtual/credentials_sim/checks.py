@@ -89,7 +89,7 @@ async def read_static_password(world: World, mount: Mount) -> str:
 async def _static_role_agrees(world: World, mount: Mount) -> bool:
     current = await read_static_password(world, mount)
     accepted = [password for password in mount.static_passwords if mount.server.logs_in(mount.static_user, password)]
-    if mount.retired_passwords.intersection(accepted) and not world.uses_last_release:  # which sets restored ones
+    if mount.retired_passwords.intersection(accepted):
         raise Violation(f"revived: a retired password of {mount.static_user} logs in again")
     world.counts["retired passwords compared"] += len(mount.retired_passwords)
     if accepted != [current]:
