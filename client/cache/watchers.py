@@ -1,4 +1,4 @@
-"""Runs the watches that `cache_watch_plan.py` plans, each in a daemon thread or an asyncio task."""
+"""Runs the watches that `watch_plan.py` plans, each in a daemon thread or an asyncio task."""
 
 from __future__ import annotations
 
