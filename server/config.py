@@ -137,7 +137,7 @@ GENERATED_SECRET = "cluster-secret"  # noqa: S105
 class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The peer listener, and how the node authenticates to other nodes and finds them.
 
-    tls: the peer certificate. If omitted, `load` sets it to the files that the node writes (`peer_certificates.py`).
+    tls: the peer certificate. If omitted, `load` sets it to the files that the node writes (`certificates/peer.py`).
     secret_file: the cluster secret. After `load`, it is set exactly if the node issues its own certificate.
     initial_members: the founding members; identical on all of them.
     retry_join: the cluster addresses at which a node without a cluster asks to be added (`join/automatic.py`).
