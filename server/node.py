@@ -64,13 +64,16 @@ from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.gateways.vault.events import EventStreams
 from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import plugins
+from holdfast.server.assembly.client_app import build_client_app, build_interceptor
+from holdfast.server.assembly.client_ports import ClientPorts
+from holdfast.server.assembly.grpc_methods import build_grpc_methods
+from holdfast.server.assembly.request_limits import lease_quotas, network_guard, rate_limiter
+from holdfast.server.assembly.upkeep import Upkeep
 from holdfast.server.audit.auditing import Auditing
 from holdfast.server.audit.settings import device_settings, own_paths
 from holdfast.server.azure_vault.engine import AzureVaultEngine
 from holdfast.server.certificates.peer import PeerCertificate
 from holdfast.server.certificates.reload import Certificates
-from holdfast.server.client_app import build_client_app, build_interceptor
-from holdfast.server.client_ports import ClientPorts
 from holdfast.server.clock.purge_hold import PurgeHold
 from holdfast.server.clock.sync import ClockSync
 from holdfast.server.config import (
@@ -84,7 +87,6 @@ from holdfast.server.config import (
     shutdown_delay_s,
 )
 from holdfast.server.configuration import binary_plugins
-from holdfast.server.grpc_methods import build_grpc_methods
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.server.initialization.backups import has_lasting_target
@@ -110,7 +112,6 @@ from holdfast.server.process.setup import DataFolder
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
-from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.requirements.host import Host
 from holdfast.server.requirements.members import MemberRequirements
 from holdfast.server.requirements.stored import StoredRequirements
@@ -142,7 +143,6 @@ from holdfast.server.telemetry.http import MetricsServer
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.loop_lag import LoopLagMonitor
 from holdfast.server.telemetry.metrics import Metrics, NodeState
-from holdfast.server.upkeep import Upkeep
 from holdfast.server.workers.service import NodeParts
 from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.barrier import Barrier

@@ -22,8 +22,8 @@ from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
+from holdfast.server.assembly.client_ports import ClientPorts
 from holdfast.server.audit.settings import OwnPaths
-from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import NodeConfig, SealSettings
 from holdfast.server.members.forwarding import Handle
 from holdfast.server.telemetry.log_lines import LineSink

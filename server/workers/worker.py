@@ -36,9 +36,9 @@ from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.gateways.grpc.rpc import methods_of
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import kv_pb2, logical_pb2
+from holdfast.server.assembly.client_app import build_client_app, build_interceptor
+from holdfast.server.assembly.client_ports import ClientPorts
 from holdfast.server.audit.settings import device_settings
-from holdfast.server.client_app import build_client_app, build_interceptor
-from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ConfigError, NodeConfig, cache_bytes, core_settings
 from holdfast.server.process.exits import EXIT_ERROR
 from holdfast.server.process.garbage_collector import GarbageCollector

@@ -45,8 +45,8 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
+from holdfast.server.assembly.client_ports import ClientPorts
 from holdfast.server.audit.settings import OwnPaths
-from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.metrics import WorkerMetrics, snapshot
