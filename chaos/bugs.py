@@ -32,20 +32,20 @@ class KnownBug:
 
 
 def _before_each_request(code: str) -> Patch:
-    """Return a patch that runs `code` before every request. The code can use `self` (the node) and `request`."""
-    old = "        self._handle = self._workers.with_seal_wait(self._core.handle)\n"
-    lines = "".join(f"            {line}\n" for line in code.strip().splitlines())
+    """Return a patch that runs `code` before every request. The code can use `request` and the node's parts."""
+    old = "    handle = base.workers.with_seal_wait(core.handle)\n"
+    lines = "".join(f"        {line}\n" for line in code.strip().splitlines())
     return Patch(
-        "server/node.py",
+        "server/assembly/requests.py",
         old,
-        f"""        async def handle(request):
-{lines}            return await self._core.handle(request)
+        f"""    async def patched(request):
+{lines}        return await core.handle(request)
 
-        async def decline_all(requests, decline):  # a batched read would bypass `handle`
-            return {{}}
+    async def decline_all(requests, decline):  # a batched read would bypass `patched`
+        return {{}}
 
-        self._core.read_batch = decline_all
-        self._handle = self._workers.with_seal_wait(handle)
+    core.read_batch = decline_all
+    handle = base.workers.with_seal_wait(patched)
 """,
     )
 
@@ -202,7 +202,7 @@ BUGS: dict[str, KnownBug] = {
         "writes are accepted although free disk space is below the reserve on every node",
         ("refuses-writes",),
         "writes while the disks of all nodes are nearly full",
-        (Patch("server/node.py", "check_disk_space=self._disk.check,", "check_disk_space=lambda: None,"),),
+        (Patch("server/assembly/requests.py", "check_disk_space=audit.disk.check,", "check_disk_space=lambda: None,"),),
     ),
     "outlive-lease": KnownBug(
         "leases expire an hour too late",
@@ -224,7 +224,7 @@ BUGS: dict[str, KnownBug] = {
             _before_each_request(
                 """
 if request.operation.writes:
-    with (self._data_dir / "trace.log").open("a") as trace:
+    with (base.data_dir / "trace.log").open("a") as trace:
         trace.write(f"{request.path} {request.data}\\n")
 """
             ),
@@ -238,7 +238,7 @@ if request.operation.writes:
             _before_each_request(
                 """
 if request.operation.writes:
-    status = self._consensus.status()
+    status = consensus.raft.status()
     for member in [peer.member for peer in status.peers if peer.member.node_id != status.node_id][:1]:
         host, _, port = member.cluster_address.rpartition(":")
         try:
@@ -260,13 +260,13 @@ if request.operation.writes:
             _before_each_request(
                 """
 if request.path.startswith("secret/"):  # the leader may also change during setup
-    term, now = self._consensus.status().term, self._runtime.monotonic()
+    term, now = consensus.raft.status().term, runtime.monotonic()
     # The nodes share the term of the cluster's first request: a node may get no request before the election.
     import contextlib, os
     marker = os.path.join(os.path.dirname(__file__), "first-term")
     with contextlib.suppress(FileExistsError):
         os.symlink(str(term), marker)
-    since = self.__dict__.setdefault("_since", {})
+    since = patched.__dict__.setdefault("since", {})
     if since.setdefault(term, now) + 120 > now and term > int(os.readlink(marker)):
         from holdfast.proto.errors import NoLeader
         raise NoLeader("no leader is known: an election is under way or quorum is lost; try again")
@@ -295,8 +295,8 @@ if "/login/" in request.path:
         (
             _before_each_request(
                 """
-self._served = self.__dict__.get("_served", 0) + 1
-if self._served > 200:
+patched.served = patched.__dict__.get("served", 0) + 1
+if patched.served > 200:
     import os
     os._exit(99)
 """
@@ -362,7 +362,7 @@ if self._served > 200:
         "a stopping node passes its health checks until it closes its port",
         ("no-failed-request",),
         "a restart behind a load balancer",
-        (Patch("server/node.py", "self._is_stopping = True", "self._is_stopping = False"),),
+        (Patch("server/node.py", "is_stopping = True", "is_stopping = False"),),
     ),
     "ready-without-audit": KnownBug(
         "a node that cannot audit, and so rejects every request, reports that it is ready",

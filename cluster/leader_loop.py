@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from typing import NamedTuple
 
 import structlog
 
@@ -19,6 +20,14 @@ PAUSE_S_MAX = 64.0
 """The maximum of the exponential backoff after failures, in seconds."""
 
 log = structlog.stdlib.get_logger(__name__)
+
+
+class Job(NamedTuple):
+    """Background work for a `LeaderLoop`, which describes the fields."""
+
+    name: str
+    step: Callable[[], Awaitable[float]]
+    rest: Callable[[float], Awaitable[None]] = beat.rest
 
 
 class LeaderLoop:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.leader_loop import Job
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
@@ -146,21 +146,20 @@ class Upkeep:
         """Drop the decrypted mount and namespace tables. Call this when the node is sealed."""
         self._index.clear()
 
-    def loops(self, loop: Callable[..., LeaderLoop]) -> Sequence[LeaderLoop]:
-        """Return the jobs. loop: creates a LeaderLoop from a name, a step and an optional `rest` function."""
-
+    def list_jobs(self) -> Sequence[Job]:
+        """Return the jobs."""
         own = partial(self._replication.unless_secondary, shared=False)
 
         return (
-            loop("housekeeping", own(self._housekeeper.turn)),
-            loop("periodic work", own(self._periodic.turn)),
-            loop("plugin mounts", own(self.binary.turn)),
-            loop("deferred writes", own(self._deferred.turn)),
-            loop("lease queries", own(self._lease_queries)),
-            loop("usage", own(self._usage.turn)),
-            loop("attention indexes", own(self._index_builder.turn)),
-            loop("namespaces", self._namespaces),
-            loop("path filters", self._filters.step),
-            loop("promotion readiness", self._replication.readiness.step),
-            loop("leases", own(self.leases.turn), rest=self.leases.rest),
+            Job("housekeeping", own(self._housekeeper.turn)),
+            Job("periodic work", own(self._periodic.turn)),
+            Job("plugin mounts", own(self.binary.turn)),
+            Job("deferred writes", own(self._deferred.turn)),
+            Job("lease queries", own(self._lease_queries)),
+            Job("usage", own(self._usage.turn)),
+            Job("attention indexes", own(self._index_builder.turn)),
+            Job("namespaces", self._namespaces),
+            Job("path filters", self._filters.step),
+            Job("promotion readiness", self._replication.readiness.step),
+            Job("leases", own(self.leases.turn), rest=self.leases.rest),
         )

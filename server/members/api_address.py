@@ -7,6 +7,7 @@ import contextlib
 import structlog
 
 from holdfast.cluster.peer.network import PeerNetwork
+from holdfast.cluster.raft.consensus import Consensus, Role
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 from holdfast.server.config import NodeConfig
@@ -21,6 +22,15 @@ TIMEOUT_S = 5.0
 """The timeout of one update."""
 
 log = structlog.stdlib.get_logger("holdfast.server.api_address")
+
+
+def find_remote_leader(config: NodeConfig, consensus: Consensus) -> str:
+    """Return the leader's API URL, or an empty string if the leader is unknown or is this node."""
+    status = consensus.status()
+    if status.role is Role.LEADER:
+        return ""
+    leader = next((peer.member for peer in status.peers if peer.member.node_id == status.leader_id), None)
+    return f"{config.api.scheme}://{leader.api_address}" if leader else ""
 
 
 class ApiAddressUpdater:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
+from typing import Protocol
 
 import holdfast
-from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.leader_loop import Job
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.records import Mode
@@ -15,6 +16,7 @@ from holdfast.core.assembly import Guards
 from holdfast.core.imports.state import Phase
 from holdfast.core.pipeline.probe import Probe
 from holdfast.gateways.common.health import HealthReport, HealthState, state_of
+from holdfast.server.audit.auditing import Auditing
 from holdfast.server.clock.sync import ClockSync
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.members.member_status import MemberStatus
@@ -28,12 +30,27 @@ from holdfast.server.service.metrics import ServiceCollector
 from holdfast.server.service.monitor import ServiceMonitor
 
 
-class NodeHealth:
-    """The parts.
+class Checked(Protocol):
+    """A component whose failures need an operator, but do not affect readiness."""
 
-    other_checks: each returns the failed checks of another component.
-    on_change: called when a probe's result has changed.
-    """
+    def failures(self) -> Sequence[FailedCheck]:
+        """Return the checks that fail now."""
+
+
+class FrontEnd(Protocol):
+    """The side of a node that its clients and their load balancers see."""
+
+    is_stopping: bool
+
+    def refresh_health(self) -> None:
+        """Tell the clients that watch the node's health about a change."""
+
+    def set_keep_alive(self, is_enabled: bool) -> None:  # noqa: FBT001 - a setter
+        """Choose whether clients' connections stay open."""
+
+
+class NodeHealth:
+    """A node's service checks."""
 
     def __init__(
         self,
@@ -48,11 +65,9 @@ class NodeHealth:
         import_status: ImportStatus,
         probe: Probe,
         guards: Guards,
-        other_checks: Sequence[Callable[[], Sequence[FailedCheck]]],
-        confirm_audit_outage: Callable[[], Awaitable[bool]],
-        is_stopping: Callable[[], bool],
-        set_keep_alive: Callable[[bool], None],
-        on_change: Callable[[], None],
+        auditing: Auditing,
+        other_checks: Sequence[Checked],
+        front_end: FrontEnd,
         runtime: Runtime,
     ) -> None:
         self._node_id = node_id
@@ -62,31 +77,36 @@ class NodeHealth:
         self._replication = replication
         self._clock_sync = clock_sync
         self._import_status = import_status
-        self._is_stopping = is_stopping
+        self._front_end = front_end
         self._links = LinkMonitor(consensus, network)
-        self._checks = (self._links.failures, *other_checks)
+        self._checked = (self._links, *other_checks)
         self.monitor = ServiceMonitor(
             state=self._state,
             probe=probe,
             guards=guards,
-            confirm_audit_outage=confirm_audit_outage,
+            confirm_audit_outage=auditing.confirm_outage,
             reaches_leader=self._links.reaches_leader,
-            on_change=on_change,
+            on_change=self.announce_change,
         )
-        self.keep_alive = KeepAlive(self.monitor.summarize, set_keep_alive, runtime.monotonic)
+        self.keep_alive = KeepAlive(self.monitor.summarize, front_end.set_keep_alive, runtime.monotonic)
         self.collector = ServiceCollector(self.monitor.summarize, self.failed_checks)
 
-    def loops(self, loop: Callable[..., LeaderLoop]) -> list[LeaderLoop]:
-        """Return the background loops, which run on every node."""
+    def list_jobs(self) -> list[Job]:
+        """Return the background jobs, which run on every node."""
         return [
-            loop("keep-alive", self.keep_alive.step, rest=self.keep_alive.rest),
-            loop("links", self._links.step),
-            *(loop(name, probe.step, rest=probe.rest) for name, probe in self.monitor.probes.items()),
+            Job("keep-alive", self.keep_alive.step, rest=self.keep_alive.rest),
+            Job("links", self._links.step),
+            *(Job(name, probe.step, rest=probe.rest) for name, probe in self.monitor.probes.items()),
         ]
+
+    def announce_change(self) -> None:
+        """Tell the clients that the node's health may have changed."""
+        self._front_end.refresh_health()
+        self.keep_alive.refresh()
 
     def failed_checks(self) -> tuple[FailedCheck, ...]:
         """Return the failures that need an operator, but do not affect readiness."""
-        return tuple(failure for check in self._checks for failure in check())
+        return tuple(failure for component in self._checked for failure in component.failures())
 
     def report(self) -> HealthReport:
         """Return the response to a health check."""
@@ -105,6 +125,11 @@ class NodeHealth:
             round_trip_ms=self._clock_sync.round_trip_ms,
         )
 
+    async def report_when_settled(self) -> HealthReport:
+        """Like `report`, but wait briefly until the health of a node that was just unsealed is known."""
+        await self.monitor.settle()
+        return self.report()
+
     def member_status(self, setting_digests: dict[str, bytes]) -> MemberStatus:
         """Return the response to another member's query."""
         service = self.monitor.summarize()
@@ -119,7 +144,7 @@ class NodeHealth:
 
     def _state(self) -> HealthState:
         self._sealing.check()
-        if self._is_stopping():
+        if self._front_end.is_stopping:
             return HealthState.STOPPING
         return state_of(
             self._consensus,

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import holdfast
-from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.leader_loop import Job
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
@@ -121,14 +121,14 @@ class NodeSnapshots:
             )
         self.loaded = LoadedSnapshots(seal, self.distribution, self.schedule, runtime)
 
-    def loops(self, loop: Callable[..., LeaderLoop]) -> list[LeaderLoop]:
-        """Return the background loops."""
-        loops = [loop("loaded snapshots", self.loaded.step), loop("safety copies", self.safety_copies.step)]
+    def list_jobs(self) -> list[Job]:
+        """Return the background jobs."""
+        jobs = [Job("loaded snapshots", self.loaded.step), Job("safety copies", self.safety_copies.step)]
         if self.schedule is not None:
-            loops.append(loop("snapshots", self.schedule.step))
+            jobs.append(Job("snapshots", self.schedule.step))
         if self.target_monitor is not None:
-            loops.append(loop("backup target", self.target_monitor.step))
-        return loops
+            jobs.append(Job("backup target", self.target_monitor.step))
+        return jobs
 
     def mounts(self) -> list[SystemMount]:
         """Return the `sys/` mounts."""

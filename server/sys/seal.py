@@ -16,9 +16,7 @@ import structlog
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.history_guard import describe_foreign_peers
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.key_sender import UnsealResult as MemberResult
 from holdfast.cluster.seal.providers.contract import Health
-from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
@@ -32,6 +30,7 @@ from holdfast.gateways.common.health import HealthReport, HealthState
 from holdfast.proto import unseal_keys
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
+from holdfast.server.seal.sealing import Sealing
 from holdfast.server.service.checks import FailedCheck, describe_failures
 from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.settings.initial import describe_ignored
@@ -169,26 +168,47 @@ _UNSEAL = {
 }
 
 
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Founding:
+    """The steps that initialize a cluster."""
+
+    bootstrap: Callable[[Transaction], Awaitable[str]]
+    """Writes the first records of a new cluster and returns the root token."""
+    found_cluster: Callable[[], Awaitable[None]] | None
+    """Called before initializing a node that has no cluster."""
+    wrap_new_key: WrapNewKey | None
+    """See `initialize_cluster`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Conditions:
+    """What the node's other components add to its seal status. An empty field has nothing to report."""
+
+    reminder: str
+    """The advice to show when nothing is more urgent."""
+    differing_providers: Sequence[str]
+    """The seal providers that are not as declared."""
+    differing_settings: Sequence[str]
+    """The cluster settings in which members differ."""
+    ignored_settings: list[str]
+    """The changed settings that apply only to a new cluster."""
+    import_state: str
+    """Empty while it cannot be read."""
+    in_drill: bool
+    initialization_advice: str
+    """The state of an unfinished self-initialization."""
+    join_problem: str
+    """Why the node has not joined a cluster automatically."""
+    seconds_until_seal: float | None
+    """How long the node stays unsealed without further quorum contact; None for no limit."""
+    failed_checks: Sequence[FailedCheck]
+
+
 class SealPaths:
     """Serves the initialization, seal and health paths.
 
-    bootstrap: writes the first records of a new cluster and returns the root token.
-    unseal_members: sends the root key to all other members; called only after a threshold of shares was submitted for a
-        cluster-wide unseal.
-    seal_providers: returns the status of the auto-unseal providers on this node.
     on_quorum_return: the value of `seal.on_quorum_return`.
-    settle: waits briefly until the health of a node that was just unsealed is known.
-    reminder: returns the advice to show when nothing is more urgent; may be empty.
-    differing_providers: names the seal providers that are not as declared.
-    ignored_settings: returns the changed settings that apply only to a new cluster.
-    differing_settings: returns the cluster settings in which members differ.
-    import_state: returns the cluster's import state; "" while it cannot be read.
-    in_drill: returns whether the cluster is in a drill.
-    found_cluster: called before initializing a node that has no cluster.
-    wrap_new_key: see `initialize_cluster`.
-    initialization_advice: returns the state of an unfinished self-initialization; may be empty.
-    join_problem: returns why the node has not joined a cluster automatically; may be empty.
-    seconds_until_seal: returns how long the node stays unsealed without further quorum contact; None for no limit.
+    read_health: waits briefly until the health of a node that was just unsealed is known, and returns it.
     """
 
     def __init__(
@@ -197,47 +217,21 @@ class SealPaths:
         version: str,
         consensus: Consensus,
         seal: SealManager,
-        unseal_members: Callable[[], Awaitable[Sequence[MemberResult]]],
-        seal_providers: Callable[[], Sequence[ProviderStatus]],
+        sealing: Sealing,
         on_quorum_return: str,
-        bootstrap: Callable[[Transaction], Awaitable[str]],
-        health: Callable[[], HealthReport],
-        settle: Callable[[], Awaitable[None]],
-        reminder: Callable[[], str],
-        differing_providers: Callable[[], list[str]] = list,
-        ignored_settings: Callable[[], list[str]] = list,
-        differing_settings: Callable[[], list[str]] = list,
-        import_state: Callable[[], str] = lambda: "",
-        in_drill: Callable[[], bool] = lambda: False,
-        found_cluster: Callable[[], Awaitable[None]] | None = None,
-        wrap_new_key: WrapNewKey | None = None,
-        initialization_advice: Callable[[], str] = str,
-        join_problem: Callable[[], str] = str,
-        seconds_until_seal: Callable[[], float | None] = lambda: None,
-        failed_checks: Callable[[], Sequence[FailedCheck]] = tuple,
+        founding: Founding,
+        read_health: Callable[[], Awaitable[HealthReport]],
+        read_conditions: Callable[[], Conditions],
         runtime: Runtime,
     ) -> None:
         self._version = version
         self._consensus = consensus
         self._seal = seal
-        self._unseal_members = unseal_members
-        self._seal_providers = seal_providers
+        self._sealing = sealing
         self._on_quorum_return = on_quorum_return
-        self._bootstrap = bootstrap
-        self._health = health
-        self._settle = settle
-        self._reminder = reminder
-        self._differing_providers = differing_providers
-        self._ignored_settings = ignored_settings
-        self._differing_settings = differing_settings
-        self._import_state = import_state
-        self._in_drill = in_drill
-        self._found_cluster = found_cluster
-        self._wrap_new_key = wrap_new_key
-        self._initialization_advice = initialization_advice
-        self._join_problem = join_problem
-        self._seconds_until_seal = seconds_until_seal
-        self._failed_checks = failed_checks
+        self._founding = founding
+        self._read_report = read_health
+        self._read_conditions = read_conditions
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -252,8 +246,8 @@ class SealPaths:
                 "Initialize the cluster and return the key shares and the root token.",
                 INIT_FIELDS,
                 guard=public,
-                without_cluster=self._found_cluster,
-                after_forwarding=None if self._wrap_new_key is None else partial(wait_until_unsealed, self._seal),
+                without_cluster=self._founding.found_cluster,
+                after_forwarding=partial(wait_until_unsealed, self._seal) if self._founding.wrap_new_key else None,
             ),
         }
         keys = node_operation(self._read_keys, "Read the encrypted unseal keys.", guard=public, on_leader=False)
@@ -302,8 +296,8 @@ class SealPaths:
         return Response(data={"initialized": self._seal.initialized})
 
     async def _initialize(self, ctx: ActionContext) -> Response:
-        is_self_initializing = bool(self._initialization_advice())
-        response = await initialize_cluster(self._seal, self._bootstrap, self._wrap_new_key, ctx)
+        is_self_initializing = bool(self._read_conditions().initialization_advice)
+        response = await initialize_cluster(self._seal, self._founding.bootstrap, self._founding.wrap_new_key, ctx)
         if not is_self_initializing:
             return response
         log.warning("self_initialization_skipped", message=_SKIPPED_WARNING)
@@ -318,7 +312,8 @@ class SealPaths:
         return Response(data=await self._status_fields())
 
     async def _backends(self, ctx: ActionContext) -> Response:
-        health = [("shamir", True), *((one.name, one.health in _WORKING) for one in self._seal_providers())]
+        providers = self._sealing.providers.statuses
+        health = [("shamir", True), *((one.name, one.health in _WORKING) for one in providers)]
         return Response(
             data={
                 "healthy": all(healthy for _, healthy in health),
@@ -338,7 +333,7 @@ class SealPaths:
         elif await self._seal.unseal_for_cluster(share):
             members = [
                 {"node_id": peer.node_id, "unsealed": peer.unsealed, "already": peer.already, "reason": peer.reason}
-                for peer in await self._unseal_members()
+                for peer in await self._sealing.unseal_members()
             ]
         fields = await self._status_fields()
         return Response(data={**fields, "members": members or [], "cluster_done": members is not None})
@@ -348,8 +343,9 @@ class SealPaths:
         return Response()
 
     async def _read_health(self, ctx: ActionContext) -> Response:
-        await self._settle()
-        report, status, now_s = self._health(), self._seal.status(), self._runtime.wall_clock()
+        report = await self._read_report()
+        status = self._seal.status()
+        now_s = self._runtime.wall_clock()
         return Response(
             data={
                 "initialized": status.initialized,
@@ -374,10 +370,12 @@ class SealPaths:
         )
 
     async def _status_fields(self) -> dict[str, Any]:
-        await self._settle()
-        report = self._health()
-        status, part, state = self._seal.status(), self._part(), self._import_state() or Phase.NONE
-        providers = self._seal_providers()
+        report = await self._read_report()
+        status = self._seal.status()
+        part = self._part()
+        conditions = self._read_conditions()
+        state = conditions.import_state or Phase.NONE
+        providers = self._sealing.providers.statuses
         unhealthy = [
             (provider_status.name, provider_status.health.value)
             for provider_status in providers
@@ -385,33 +383,34 @@ class SealPaths:
         ]
         consensus = self._consensus.status()
         foreign_peers = consensus.foreign_peers
-        initialization = self._initialization_advice()
+        initialization = conditions.initialization_advice
         step = next_step(
             status,
             part=part,
             on_quorum_return=self._on_quorum_return,
             unhealthy=unhealthy,
-            join_problem=self._join_problem(),
+            join_problem=conditions.join_problem,
             foreign_peers=foreign_peers,
             majority_responds=consensus.majority_responds,
             initialization=initialization,
         )
-        remaining_s, drill = self._seconds_until_seal(), self._in_drill()
-        step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()
+        remaining_s = conditions.seconds_until_seal
+        drill = conditions.in_drill
+        step = step or f"{DRILL_ADVICE if drill else advise(state)} {conditions.reminder}".strip()
         if report.reason != Reason.DR_SECONDARY:  # a role needs no action
             step = f"{explain(report.reason)} {step}".strip()
         if consensus.slow_disk:
             advice = f"This node's disk takes {consensus.sync_s * 1000:.0f} ms to sync: check its load and I/O limits."
             step = f"{step} {advice}".strip()
-        if differing_providers := self._differing_providers():
+        if differing_providers := conditions.differing_providers:
             advice = (
                 f"These seal providers are not as declared: {', '.join(differing_providers)}. Keep the old key"
                 " enabled: `holdfast operator seal-provider list` and this node's log show the next step."
             )
             step = f"{step} {advice}".strip()
         if report.reason != Reason.INITIALIZING:
-            step = f"{step} {describe_ignored(self._ignored_settings())}".strip()
-        failures = self._failed_checks()
+            step = f"{step} {describe_ignored(conditions.ignored_settings)}".strip()
+        failures = conditions.failed_checks
         step = f"{step} {describe_failures(failures)}".strip()
         return {
             "type": status.type,
@@ -447,7 +446,7 @@ class SealPaths:
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"slow_disk": True} if consensus.slow_disk else {}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
-            **({"differing_settings": differing} if (differing := self._differing_settings()) else {}),
+            **({"differing_settings": differing} if (differing := conditions.differing_settings) else {}),
             **({"differing_seal_providers": differing_providers} if differing_providers else {}),
             **({"failed_checks": msgspec.to_builtins(list(failures))} if failures else {}),
         }

@@ -9,7 +9,7 @@ MUTANTS = (
     Mutant(
         "founding_ignores_contact",
         "a node that lost its volume founds a second cluster beside its peers",
-        Edit("server/node.py", "Node._accepts", "self._survey.contacts.note(node_id)", "pass"),
+        Edit("server/assembly/machine.py", "_accepts", "later.leader.survey.contacts.note(node_id)", "pass"),
         (f"{_TESTS}contact_prevents_self_initialization_across_restarts_but_not_manual_init",),
     ),
     Mutant(

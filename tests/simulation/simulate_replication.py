@@ -48,7 +48,7 @@ def parse_seeds(text: str) -> range:
 
 def load_scenario(scenario: str) -> Callable[[int], Result]:
     """Import a scenario, and with it the product. A mutant must be installed before that."""
-    run_seed = importlib.import_module(f"support.{SCENARIOS[scenario]}").run_seed
+    run_seed = importlib.import_module(f"support.virtual.{SCENARIOS[scenario]}").run_seed
     gc.freeze()
     return run_seed
 

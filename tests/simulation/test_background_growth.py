@@ -98,7 +98,7 @@ async def create_secret_id(site: Site, _name: str, deletions: AsyncExitStack) ->
 async def create_watch(site: Site, name: str, deletions: AsyncExitStack) -> None:
     token = await create_token(site, name, deletions)
     request = Request(operation=Operation.READ, path=f"watched/data/{name}", token=token, needs=VERSIONED_SECRETS)
-    await deletions.enter_async_context(site.cluster.running_node()._watches.open([request], heartbeat_s=1e9))
+    await deletions.enter_async_context(site.cluster.running_node().requests.watches.open([request], heartbeat_s=1e9))
 
 
 KINDS = (
@@ -189,7 +189,7 @@ async def start_node(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -
     node.engines += (TransitEngine, LeaseEngine)
     node.probes_readiness = False
     site = Site(node, await node.initialize(), receivers)
-    for loop in node.running_node()._loops:
+    for loop in node.running_node().loops.values():
         loop._rest = lambda rest_s: asyncio.sleep(rest_s if rest_s < 0.5 else max(rest_s, POLL_S))
     for path, data in SETUP.items():
         await site.write(path, **data)
@@ -231,7 +231,9 @@ def measure(count: int, objects: str) -> Counter[str]:
             for phase, act in PHASES.items():
                 meter.reset()
                 await act(site)
-                for (task, name), steps in meter.totals(site.cluster.running_node()._barrier(), subject).items():
+                for (task, name), steps in meter.totals(
+                    site.cluster.running_node().consensus.barrier(), subject
+                ).items():
                     work[f"{objects}, {phase}, {task}: {name}"] = steps
 
     with pytest.MonkeyPatch.context() as monkeypatch:

@@ -91,7 +91,7 @@ def test_node_with_a_wrong_clock_leads_only_if_no_other_can() -> None:
         await asyncio.sleep(8)
         assert world.leader is not wrong
         for node in set(world.clusters) - {wrong}:
-            node.running_node()._seal.seal("an operator")
+            node.running_node().consensus.seal.seal("an operator")
         await asyncio.sleep(8)
         assert world.leader is wrong
         assert await days_ahead(world, wrong) == 0
@@ -125,7 +125,7 @@ def test_without_agreement_the_leader_decides_and_purges_wait() -> None:
         await asyncio.sleep(BRIDGE_S + 3)
         assert await days_ahead(world, follower) == -1
         assert "no majority" in await reported_hold(world, follower)
-        assert not world.leader.running_node()._runtime.may_purge()
+        assert not world.leader.running_node().base.runtime.may_purge()
         with pytest.raises(FailedPrecondition, match="no majority"):
             await world.send("update", "sys/purge-hold/end")
 
@@ -141,7 +141,7 @@ def test_clocks_of_the_last_release_count_and_its_leader_is_followed() -> None:
         for node in old:
             install(node, released)
         await world.start()
-        await world.leader.run(world.leader.running_node()._raft.transfer_leadership(new.name, timeout_s=5))
+        await world.leader.run(world.leader.running_node().consensus.raft.transfer_leadership(new.name, timeout_s=5))
         await asyncio.sleep(3)
         world.set_clocks([new], YEAR_S)
         assert [await days_ahead(world, node) for node in world.clusters] == [0, 0, 0]

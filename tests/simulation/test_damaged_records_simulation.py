@@ -60,7 +60,7 @@ class Damage:
         for how, content in (("removed", None), ("garbled", GARBAGE), ("replaced by text", b"some text")):
             if content is None and is_empty:
                 continue
-            damaged = {} if content is None else {key: self.node._barrier().encrypt(key, content)}
+            damaged = {} if content is None else {key: self.node.consensus.barrier().encrypt(key, content)}
             await world.restore(replace(state, records={world.leader: others | damaged}))
             self.reported.clear()
             problems = self.judge(await self.run(subject), path, is_garbled=bool(damaged), was_rejected=was_rejected)
@@ -152,7 +152,7 @@ def test_node_restarts_without_any_one_record_or_names_a_fatal_cause():
             cluster.report_fatal = lambda error, key=key: fatal.setdefault(key, error)
             await cluster.start()
             await cluster.unseal()
-            await cluster.run(cluster.running_node()._raft.propose(Batch(deletes=(key,)), timeout_s=5))
+            await cluster.run(cluster.running_node().consensus.raft.propose(Batch(deletes=(key,)), timeout_s=5))
             await asyncio.sleep(3)
             cluster.crash()
             with suppress(HoldfastError):

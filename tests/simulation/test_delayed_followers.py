@@ -149,7 +149,7 @@ def test_requests_do_not_wait_for_a_followers_slow_disk(process: str) -> None:
 
 def test_batches_do_not_wait_for_a_followers_slow_disk() -> None:
     async def scenario(cluster: DelayedCluster, target: Any) -> None:
-        core = target.node._core
+        core = target.node.requests.core
         paths = (SECRET, "secret/data/missing")
         requests = [Request(operation=Operation.READ, path=p, token=cluster._root, as_stored=True) for p in paths]
         await cluster.send(target, "update", SECRET, PUT)
@@ -206,7 +206,7 @@ def test_slow_disk_is_reported_until_it_recovers_and_the_node_stays_ready() -> N
         status = (await cluster.send(target, "read", "sys/seal-status")).data
         assert (status["slow_disk"], status["ready"]) == (True, True)
         assert "500 ms" in status["next_step"]
-        metrics = {family.name: family.samples for family in target.node._metrics.families()}
+        metrics = {family.name: family.samples for family in target.node.base.metrics.families()}
         assert metrics["holdfast_slow_disk"][0].value == 1
         assert metrics["holdfast_log_sync_seconds"][0].value == pytest.approx(SYNC_S, rel=0.01)
         set_sync_time(target, 0.001)

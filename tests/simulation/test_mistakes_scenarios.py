@@ -33,11 +33,11 @@ def test_cluster_rebuilt_from_a_promoted_primary_rotates_its_data_key_once() -> 
         await world.execute(on_primary(paris, Mode.DR, "demote"))
         await promote(world, paris)
         await world.save_snapshot(paris)
-        saved_term = key_term(paris.running_node()._seal).term
+        saved_term = key_term(paris.running_node().consensus.seal).term
         await world.execute(commands.restore(berlin, world.snapshots[0], force=True))
         await start_cluster(world, berlin)
         await asyncio.sleep(10)
-        assert key_term(berlin.running_node()._seal).term == saved_term + 1
+        assert key_term(berlin.running_node().consensus.seal).term == saved_term + 1
 
     run(scenario)
 
@@ -169,7 +169,7 @@ async def rebuild(world: MistakesWorld, cluster: Cluster, snapshot: Snapshot) ->
 
 
 def has_stopped(cluster: Cluster) -> bool:
-    return cluster.running_node()._replication.receiver.forked
+    return cluster.running_node().consensus.replication.receiver.forked
 
 
 @pytest.mark.parametrize("missed", ["feed", "copy"])

@@ -77,7 +77,7 @@ def test_every_system_mount_with_a_handler_has_a_sample() -> None:
     """A node operation, such as sealing, has no handler: it runs outside a transaction."""
 
     async def check(world: World) -> None:
-        router = world.leader.running_node()._core._router
+        router = world.leader.running_node().requests.core._router
         mounts = {
             mount.path
             for mount, patterns in router._system.values()

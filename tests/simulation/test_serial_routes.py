@@ -33,7 +33,7 @@ SERIAL = {
 
 async def find_serial_routes(world: World, copies: int) -> set[str]:
     recordings = await record(world, world.area.script)
-    consensus = world.leader.running_node()._consensus
+    consensus = world.leader.running_node().consensus.instrumented
     propose = consensus.propose
     finished: list[int] = []  # for each commit, the length of the chain of commits that it ends
     changes = Counter()

@@ -38,7 +38,7 @@ def check(scenario: Callable[[StallWorld], Awaitable[None]], size: int = 3) -> N
 async def without_leader(world: StallWorld, seconds: float = GRACE_S + 5) -> AsyncIterator[None]:
     with stalled_disks(world.clusters):
         await world.write_for(seconds)
-        assert not any(node.running_node()._raft.leads() for node in world.clusters)
+        assert not any(node.running_node().consensus.raft.leads() for node in world.clusters)
         yield
 
 
@@ -64,7 +64,7 @@ def test_stale_reads_stop_after_grace_period_without_leader() -> None:
     async def scenario(world: StallWorld) -> None:
         worker = await SimulatedWorker.start(world.clusters[0], random.Random(0))
         world.clusters[0].before_crash = worker.kill
-        cores = [worker._core, *(node.running_node()._core for node in world.clusters)]
+        cores = [worker._core, *(node.running_node().requests.core for node in world.clusters)]
         request = stale_read(world)
         async with without_leader(world, GRACE_S - 5):
             assert all([await core.handle(request) for core in cores])
@@ -103,7 +103,7 @@ def test_stalled_secondaries_stay_unsealed_and_serve_nothing_although_they_reach
             await world.admin(world.london, "update", "secret/data/a", {"data": {"value": "new"}})
             assert await world.admin(world.rome, "read", "secret/data/a", consistency=Consistency.STALE)
             await asyncio.sleep(3 * GRACE_S)
-            assert not any(cluster.running_node()._raft.leads() for cluster in secondaries)
+            assert not any(cluster.running_node().consensus.raft.leads() for cluster in secondaries)
             with pytest.raises(NoLeader):
                 await world.admin(world.rome, "read", "secret/data/a", consistency=Consistency.STALE)
             with pytest.raises(NoLeader):
@@ -121,14 +121,14 @@ def test_stale_read_whose_audit_outlasts_grace_period_is_withheld(monkeypatch: p
         async with without_leader(world, GRACE_S - 5):
             monkeypatch.setattr(BatchAudit, "wait", lambda _audit: asyncio.sleep(10, {}))
             with pytest.raises(NoLeader):
-                await world.clusters[0].running_node()._core.handle(stale_read(world))
+                await world.clusters[0].running_node().requests.core.handle(stale_read(world))
 
     check(scenario, size=1)
 
 
 def test_watch_ends_after_grace_period_without_leader() -> None:
     async def scenario(world: StallWorld) -> None:
-        watches = world.clusters[0].running_node()._watches
+        watches = world.clusters[0].running_node().requests.watches
         async with watches.open([stale_read(world)], heartbeat_s=5) as watch, without_leader(world, GRACE_S + 15):
             assert watch.ended
 
@@ -140,10 +140,10 @@ def test_node_without_leader_can_be_sealed_and_gets_no_root_key() -> None:
         sender, receiver, _ = world.clusters
         async with without_leader(world):
             await receiver.request("update", "sys/seal", token=world.token)
-            await sender.run(sender.running_node()._sealing.unseal_members())
+            await sender.run(sender.running_node().keys.sealing.unseal_members())
             assert not receiver.unsealed
         await asyncio.sleep(5)
-        await sender.run(sender.running_node()._sealing.unseal_members())
+        await sender.run(sender.running_node().keys.sealing.unseal_members())
         assert receiver.unsealed
 
     check(scenario)

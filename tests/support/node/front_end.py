@@ -59,9 +59,22 @@ from holdfast.server.sys.leadership import LeadershipPaths
 from holdfast.server.sys.metrics import MetricsRenderer, ObservingPaths
 from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
-from holdfast.server.sys.seal import SealPaths
+from holdfast.server.sys.seal import Conditions, Founding, SealPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.metrics import Metrics
+
+_NO_CONDITIONS = Conditions(
+    reminder="",
+    differing_providers=(),
+    differing_settings=(),
+    ignored_settings=[],
+    import_state="",
+    in_drill=False,
+    initialization_advice="",
+    join_problem="",
+    seconds_until_seal=None,
+    failed_checks=(),
+)
 
 
 class CallFailed(Exception):
@@ -195,13 +208,13 @@ class FrontEndNode:
                 version="test",
                 consensus=consensus,
                 seal=self.seal,
-                unseal_members=self.sealing.unseal_members,
-                seal_providers=lambda: self.sealing.providers.statuses,
+                sealing=self.sealing,
                 on_quorum_return="manual",
-                bootstrap=lambda txn: self.core.bootstrap(txn),
-                health=self.health,
-                settle=lambda: asyncio.sleep(0),
-                reminder=str,
+                founding=Founding(
+                    bootstrap=lambda txn: self.core.bootstrap(txn), found_cluster=None, wrap_new_key=None
+                ),
+                read_health=self.read_health,
+                read_conditions=lambda: _NO_CONDITIONS,
                 runtime=runtime,
             ).mounts(),
             *KeyPaths(
@@ -243,6 +256,10 @@ class FrontEndNode:
 
     async def admit(self, node_id: str) -> None:
         self.admitted.append(node_id)
+
+    async def read_health(self) -> HealthReport:
+        await asyncio.sleep(0)
+        return self.health()
 
     def health(self) -> HealthReport:
         state = state_of(self.consensus, initialized=self.seal.initialized, sealed=self.seal.sealed)

@@ -82,12 +82,12 @@ class Nodes:
         """Stop some nodes, or all, without handing the leadership over."""
         for number in numbers or list(reversed(self.running)):
             node = self.running.pop(number)
-            await node._grpc_health.stop()
+            await node.gateways.stop_health_service()
             await node.discard()
 
     async def call(self, path: str, operation: str = "read", *, at: int = 0, **data: Any) -> Any:
         request = Request(operation=Operation(operation), path=path, data=data, token="admin-token")
-        return (await self.running[at]._handle(request)).data
+        return (await self.running[at].requests.handle(request)).data
 
     async def wait_status(self, number: int, condition: Callable[[Any], bool]) -> Any:
         status = None
@@ -110,7 +110,9 @@ class Nodes:
             assert (secret["data"], secret["metadata"]["version"]) == (data, 1)
         assert len((await self.call("auth/token/accessors", "list"))["keys"]) == 1
         node = self.running[0]
-        assert not await Transaction(node._consensus, node._barrier()).list("cluster/initialization")
+        assert not await Transaction(node.consensus.instrumented, node.consensus.barrier()).list(
+            "cluster/initialization"
+        )
 
 
 @asynccontextmanager
@@ -129,4 +131,4 @@ def avoid_slow_work(monkeypatch: pytest.MonkeyPatch) -> None:
         return call_provider(order).result()
 
     monkeypatch.setattr(ProviderProcesses, "run", call_in_process)
-    monkeypatch.setattr("holdfast.server.node.overwrite_freed_memory_soon", lambda: None)
+    monkeypatch.setattr("holdfast.server.assembly.machine.overwrite_freed_memory_soon", lambda: None)

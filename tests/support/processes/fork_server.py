@@ -62,8 +62,8 @@ def extend_election_timeouts(nodes: Iterable[local_node.LocalNode]) -> None:
 
 def _extend_timeouts() -> None:
     """In a node: apply `extend_election_timeouts`."""
-    node: Any = importlib.import_module("holdfast.server.node")
-    node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
+    machine: Any = importlib.import_module("holdfast.server.assembly.machine")
+    machine.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
     network: Any = importlib.import_module("holdfast.cluster.peer.network")
     network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
     watches: Any = importlib.import_module("holdfast.core.watch.watches")
@@ -72,9 +72,9 @@ def _extend_timeouts() -> None:
 
 def _tolerate_slow_syncs() -> None:
     """In every forked node: other tests' load on the shared disk must move neither leadership nor requests."""
-    node: Any = importlib.import_module("holdfast.server.node")
-    timing = node.raft_timing
-    node.raft_timing = lambda config: replace(timing(config), slow_sync_s=_PATIENCE_S)
+    machine: Any = importlib.import_module("holdfast.server.assembly.machine")
+    timing = machine.raft_timing
+    machine.raft_timing = lambda config: replace(timing(config), slow_sync_s=_PATIENCE_S)
 
 
 def _extend_audit_timeouts() -> None:

@@ -20,7 +20,7 @@ SYNC_S = 0.5
 
 def set_sync_time(node: Cluster, seconds: float) -> None:
     """Make each disk job of a running node take this long. The jobs stay in order."""
-    worker = node.running_node()._raft._worker
+    worker = node.running_node().consensus.raft._worker
     loop = asyncio.get_running_loop()
 
     def run(job: Job, on_done: OnJobDone) -> None:
@@ -35,7 +35,7 @@ class DelayedCluster(Simulation):
 
     @property
     def leader(self) -> Cluster:
-        return max(self._nodes, key=lambda node: node.running_node()._raft.leader_term())
+        return max(self._nodes, key=lambda node: node.running_node().consensus.raft.leader_term())
 
     @property
     def follower(self) -> Cluster:

@@ -99,7 +99,7 @@ class Site:
 
     @property
     def recovery_log(self) -> Path:
-        return self.cluster.running_node()._data_dir / recovery_log.FILE
+        return self.cluster.running_node().base.data_dir / recovery_log.FILE
 
     def recorded(self) -> list[dict[str, str]]:
         return [json.loads(line) for line in self.recovery_log.read_text().splitlines()]
@@ -127,7 +127,7 @@ async def create_members(nodes: Sequence[Cluster], receivers: dict[str, Receiver
         node.shares = created["keys"]
         await node.unseal()
     await asyncio.sleep(3)
-    ordered = sorted(nodes, key=lambda node: not node.running_node()._raft.leads())
+    ordered = sorted(nodes, key=lambda node: not node.running_node().consensus.raft.leads())
     return [Site(node, created["root_token"], receivers) for node in ordered]
 
 

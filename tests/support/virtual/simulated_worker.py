@@ -14,6 +14,7 @@ from holdfast.core.assembly import Settings
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.shedding import WAITING_MAX, Lane
 from holdfast.proto.errors import OutcomeUnknown, Unavailable
+from holdfast.server.assembly.workers import collect_worker_parts
 from holdfast.server.audit.settings import OwnPaths, device_settings
 from holdfast.server.config import AuditSettings
 from holdfast.server.telemetry.metrics import Metrics
@@ -56,7 +57,7 @@ class SimulatedWorker:
 
     def __init__(self, cluster: Cluster, rng: random.Random) -> None:
         self._cluster, node = cluster, cluster.running_node()
-        self._supervisor = supervisor = node._workers
+        self._supervisor = supervisor = node.base.workers
         self.is_alive, self.is_paused = True, False
         self.batches = 0
         self._next_batch: asyncio.Event | None = None
@@ -72,7 +73,7 @@ class SimulatedWorker:
             worker=1,
             engines=worker_engines(hsm=False),
             metrics=Metrics(version="0"),
-            runtime=node._runtime,
+            runtime=node.base.runtime,
             audit=device_settings(AuditSettings(), cluster.name, OwnPaths()),
             on_audit_outage=lambda: None,
             settings=Settings(),
@@ -84,7 +85,8 @@ class SimulatedWorker:
         }
         clock = asyncio.get_running_loop().time
         lane = Lane("handover", waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=lambda: 0.0)
-        supervisor._connect(self._process, dataclasses.replace(node._parts_for_workers(), unauthenticated=lane))
+        parts = collect_worker_parts(node.base, node.consensus, node.audit, node.leader, node.requests, app=None)
+        supervisor._connect(self._process, dataclasses.replace(parts, unauthenticated=lane))
         supervisor._workers[1] = self._process
 
     @classmethod

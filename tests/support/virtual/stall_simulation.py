@@ -20,7 +20,6 @@ from support.virtual.replication_sim.world import BaseWorld
 from holdfast.cluster.raft.outbox import Job, OnJobDone
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import HoldfastError
-from holdfast.server import node as node_module
 from holdfast.server.config import SealSettings, raft_timing
 
 GRACE_S = SealSettings().grace_s
@@ -51,8 +50,8 @@ class StallWorld(BaseWorld):
             node.engines = (KvEngine,)
             node.probes_readiness = True
             node.settings["seal"] = SealSettings()
-            with mock.patch.object(node_module, "raft_timing", raft_timing):
-                await node.start()
+            node.raft_timing = raft_timing
+            await node.start()
         await asyncio.sleep(5)
         created = await self.clusters[0].request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
         self.token = created.data["root_token"]
@@ -93,7 +92,7 @@ class StallWorld(BaseWorld):
                 await node.request("read", path, token=self.token)
         except HoldfastError as error:
             return error.message
-        return node.running_node()._service.summarize().reason_code
+        return node.running_node().health.node.monitor.summarize().reason_code
 
     @contextmanager
     def pausable(self) -> Iterator[None]:
@@ -125,7 +124,7 @@ def stalled_disks(nodes: Sequence[Cluster]) -> Iterator[None]:
     def hold(run: Callable[[Job, OnJobDone], None], node: Cluster, job: Job, on_done: OnJobDone) -> None:
         held.append(partial(node.running_node().endpoint._context.run, run, job, on_done))
 
-    workers = {node: node.running_node()._raft._worker for node in nodes}
+    workers = {node: node.running_node().consensus.raft._worker for node in nodes}
     for node, worker in workers.items():
         worker.run = partial(hold, worker.run, node)
     try:

@@ -163,7 +163,7 @@ class WorkerSimulation(Simulation):
     def _has_key_term_decreased(self) -> bool:
         """Return whether any record is encrypted with an older key than a record that was written before it."""
         node = self._nodes[0]
-        shared = node.running_node()._barrier().physical("shared")
+        shared = node.running_node().consensus.barrier().physical("shared")
         records = (record for key, record in node.state.scan(b"", 1_000_000) if key.startswith(shared))
         terms = [term for _, term in sorted((record.revision, term_of(record.value)) for record in records)]
         return terms != sorted(terms)

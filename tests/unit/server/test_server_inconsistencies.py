@@ -20,9 +20,9 @@ METADATA = "shared/mount/*/meta/x"
 
 async def store(site: Site, pattern: str, content: bytes | None = GARBAGE) -> tuple[str, bytes]:
     node = site.cluster.running_node()
-    txn = Transaction(node._consensus, node._barrier())
+    txn = Transaction(node.consensus.instrumented, node.consensus.barrier())
     result = await damage(txn, pattern, content)
-    await site.cluster.run(node._consensus.propose(txn.batch(), timeout_s=5))
+    await site.cluster.run(node.consensus.instrumented.propose(txn.batch(), timeout_s=5))
     return result
 
 
@@ -200,7 +200,7 @@ def test_secondary_reports_a_replicated_record_and_the_primary_repairs_it():
 
 def test_bad_record_outside_any_evaluation_does_not_stop_the_node():
     async def test(site: Site):
-        site.cluster.running_node()._runtime.on_fatal(BadRecord("a record does not parse"))
+        site.cluster.running_node().base.runtime.on_fatal(BadRecord("a record does not parse"))
         assert "inconsistent_record" in site.cluster._trace.lines[-1]
 
     run_sites(test, 1)
@@ -214,9 +214,9 @@ def test_primary_with_a_paths_filter_reports_a_table_and_accepts_its_repair(tabl
         await site.write(f"{PERFORMANCE}/primary/secondary-token", id="paris")
         await site.write(f"{PERFORMANCE}/primary/paths-filter/paris", mode="deny", paths=["secret/"])
         node = site.cluster.running_node()
-        txn = Transaction(node._consensus, node._barrier())
+        txn = Transaction(node.consensus.instrumented, node.consensus.barrier())
         path, original = await damage(txn, table)
-        await site.cluster.run(node._raft.propose(txn.batch(), timeout_s=5))  # the filters would reject it
+        await site.cluster.run(node.consensus.raft.propose(txn.batch(), timeout_s=5))  # the filters would reject it
         credential = {"dr_operation_token": await site.operation_token()}
         assert (await report_of(site, site.write("sys/mounts/new", type="kv"), **credential))["record"] == path
         await store(site, path, original)
@@ -237,7 +237,7 @@ def test_report_of_unreadable_data_names_its_secret():
 def test_unreadable_record_of_a_member_is_reported():
     async def test(site: Site):
         path, _ = await store(site, "cluster/join/nodes/other")
-        trusting = site.cluster.run(site.cluster.running_node()._joining.trusts("other"))
+        trusting = site.cluster.run(site.cluster.running_node().keys.joining.trusts("other"))
         assert (await report_of(site, trusting))["record"] == path
 
     run_sites(test, 1)

@@ -39,12 +39,12 @@ async def test_stop_before_start_shuts_down_cleanly(config: NodeConfig) -> None:
     stopping.set()
     node = Node(config)
     assert await lifecycle._run_to_the_end(node, node.start(), lambda: None, stopping, cache_bytes(config)) == 0
-    Node(config)._held.close()  # the directory lock is released
+    Node(config).base.stores.held.close()  # the directory lock is released
 
 
 async def test_fatal_error_during_shutdown_skips_graceful_cleanup(config: NodeConfig) -> None:
     node, stopping, closed = Node(config), asyncio.Event(), []
-    node._held.callback(lambda: closed.append(True))
+    node.base.stores.held.callback(lambda: closed.append(True))
 
     async def hand_over() -> None:
         node._on_fatal(StorageFailed("the disk refused"))

@@ -95,7 +95,7 @@ class World(BaseWorld):
     @property
     def leader(self) -> Cluster:
         for node in self.clusters:
-            if node.node is not None and node.node._raft.leads():
+            if node.node is not None and node.node.consensus.raft.leads():
                 return node
         raise Violation("service: no node leads")
 

@@ -25,6 +25,12 @@ from holdfast.engines.kv import KvEngine
 from holdfast.engines.ldap import LdapEngine
 
 _PACKAGE = "holdfast_released"
+_MOVED = {
+    cluster.__name__: "holdfast.simulated_cluster",
+    "holdfast.server.audit.settings": "holdfast.server.audit_settings",
+}
+"""The release's names of the modules that the simulations patch."""
+
 _REFERENCE = re.compile(r"""(from |import_module\(f?"|files\(")holdfast\b(?!\.proto)""")
 
 
@@ -42,7 +48,8 @@ def _install_package() -> None:
         text = _REFERENCE.sub(rf"\1{_PACKAGE}", file.read_text())
         file.write_text(text.replace("\nimport holdfast\n", f"\nimport {_PACKAGE} as holdfast\n"))
     sys.path.append(str(directory))
-    importlib.import_module(f"{_PACKAGE}.simulated_cluster")._create_certificates = cluster._create_certificates
+    driver = importlib.import_module("support.virtual.credentials_sim.released_node")
+    importlib.import_module(f"{_PACKAGE}.simulated_cluster").SimulatedNode = driver.ReleasedNode
 
 
 def current(code: Any) -> Any:
@@ -54,7 +61,7 @@ def released(code: Any) -> Any:
     _install_package()
     if not isinstance(code, ModuleType):
         return getattr(released(sys.modules[code.__module__]), code.__name__)
-    name = ".simulated_cluster" if code is cluster else code.__name__.removeprefix("holdfast")
+    name = _MOVED.get(code.__name__, code.__name__).removeprefix("holdfast")
     return importlib.import_module(_PACKAGE + name)
 
 

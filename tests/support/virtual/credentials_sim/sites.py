@@ -42,7 +42,11 @@ class Site:
     async def leader(self) -> Cluster:
         for _ in range(300):
             for node in self.nodes:
-                if node.node is not None and node.node._raft.leads() and node.node._raft.status().ready:
+                if (
+                    node.node is not None
+                    and node.node.consensus.raft.leads()
+                    and node.node.consensus.raft.status().ready
+                ):
                     return node
             await asyncio.sleep(0.1)
         raise Violation(f"progress: {self.name} elects no leader")

@@ -38,7 +38,7 @@ async def run_command(world: World, command: Callable[[], Coroutine[Any, Any, An
 
 async def _wait_for_random_write(world: World, site: Site, attempt: asyncio.Task[Any]) -> None:
     """Most work takes no virtual time, so this polls at each turn of the event loop."""
-    state = site.cluster.running_node()._raft.state
+    state = site.cluster.running_node().consensus.raft.state
     index = state.applied.index + world.rng.choice((1, 1, 2, 3, 5))
     for turn in range(1, 2000):
         if attempt.done() or state.applied.index >= index:

@@ -25,7 +25,7 @@ from holdfast.cluster.clock import ClusterClock
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.clock.purge_hold import PurgeHold
 from holdfast.server.config import AuditSettings
-from holdfast.server.node import Node
+from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.storage.keys import KeyClass
 
 AREAS = PLUGIN_AREAS | SYSTEM_AREAS
@@ -95,7 +95,7 @@ def _isolated(world: World) -> Iterator[None]:
         (ClusterClock, "now_s", lambda _clock: world.now_s),
         (PurgeHold, "_begin", lambda _hold, _cause: None),  # purges must race too, and the clock steps to reach them
         (audit_settings, "DiscardingAuditSettings", AuditSettings),  # a device that writes needs a thread
-        (Node, "_on_inconsistent", lambda _node, found: world.inconsistencies.append(found)),
+        (Inconsistencies, "report", lambda _self, found: world.inconsistencies.append(found)),
         (time, "sleep", lambda _seconds: None),
         (socket, "getaddrinfo", _reject_network),
         *((socket.socket, name, _reject_network) for name in ("connect", "connect_ex", "sendto")),

@@ -25,7 +25,7 @@ class Recording(NamedTuple):
 
 async def record(world: World, script: Sequence[Step]) -> list[Recording]:
     recordings: list[Recording] = []
-    ca_file = Path(world.leader.running_node()._config.cluster.tls.ca_file)
+    ca_file = Path(world.leader.running_node().base.config.cluster.tls.ca_file)
     values = {"<cluster-ca>": ca_file.read_text(), "<cluster-ca-key>": ca_file.with_suffix(".key").read_text()}
 
     async def run(step: Step) -> None:

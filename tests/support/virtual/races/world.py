@@ -95,8 +95,8 @@ class World(BaseWorld):
         else:
             self._tokens = {cluster: await cluster.initialize() for cluster in self.clusters}
         for cluster in self.clusters:
-            for loop in cluster.running_node()._loops:
-                if loop._name != "clock":
+            for name, loop in cluster.running_node().loops.items():
+                if name != "clock":
                     await loop.stop()
         if self.place is Place.SECONDARY:
             await self._enable_replication()
@@ -106,23 +106,23 @@ class World(BaseWorld):
         for owner in self._tokens:
             self._records[owner] = {}
             self._note_changes(owner, 0, [key for key, _ in owner.state.stored_after(b"")])
-            owner.running_node()._raft.subscribe(partial(self._note_changes, owner))
+            owner.running_node().consensus.raft.subscribe(partial(self._note_changes, owner))
         self._take_over_jobs()
-        consensus = self.leader.running_node()._consensus
+        consensus = self.leader.running_node().consensus.instrumented
         consensus.propose = partial(self._propose, consensus.propose)
 
     async def _start_leader_and_follower(self) -> None:
         for node in self.clusters:
             node.members = ("a", "b")
             await node.start()
-        assert await self.wait_until(lambda: any(node.node._raft.status().ready for node in self.clusters), 30)
+        assert await self.wait_until(lambda: any(node.node.consensus.raft.status().ready for node in self.clusters), 30)
         created = await self.primary.request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
         await asyncio.sleep(0.2)
         for node in self.clusters:
             node.shares = created.data["keys"]
             await node.unseal()
         await asyncio.sleep(1)
-        self.target, self.leader = sorted(self.clusters, key=lambda node: node.node._raft.leads())
+        self.target, self.leader = sorted(self.clusters, key=lambda node: node.node.consensus.raft.leads())
         self.primary = self.leader
         self._tokens = {self.leader: created.data["root_token"]}
 
@@ -131,14 +131,14 @@ class World(BaseWorld):
         await self._configure(write(f"{path}/primary/enable"), self.primary)
         activation = await self._configure(write(f"{path}/primary/secondary-token", id="b"), self.primary)
         await self._configure(write(f"{path}/secondary/enable", token=activation.data["token"]), self.leader)
-        writes = self.leader.running_node()._replication.shared_writes
+        writes = self.leader.running_node().consensus.replication.shared_writes
         assert await self.wait_until(lambda: not self.leader.copying and writes.reachable, 30)
 
     def _take_over_jobs(self) -> None:
         node = self.leader.running_node()
-        self.jobs = dict(node._upkeep.loops(lambda name, step, **_options: (name, step)))
-        node._upkeep.leases._grace_s = 0
-        node._consensus.leader_term = lambda: self._term
+        self.jobs = {job.name: job.step for job in node.leader.upkeep.list_jobs()}
+        node.leader.upkeep.leases._grace_s = 0
+        node.consensus.instrumented.leader_term = lambda: self._term
 
     async def enable_vault_mode(self) -> None:
         await self._configure(write("sys/config/vault-mode", enabled=True), self.primary)
@@ -172,7 +172,7 @@ class World(BaseWorld):
     async def run_job(self, name: str) -> None:
         """Run a background job until it is idle. It starts as in a new term, so it has no schedule yet."""
         self._term += 1
-        leases = self.leader.running_node()._upkeep.leases
+        leases = self.leader.running_node().leader.upkeep.leases
         for _ in range(_JOB_STEPS_MAX):
             commits = self.commits
             leases._search_at_s = 0
@@ -190,9 +190,11 @@ class World(BaseWorld):
     async def replicate(self) -> None:
         """Wait until `target` has applied every write."""
         if self.place is Place.SECONDARY:
-            await self.leader.run(self.leader.running_node()._replication.role.primary.catch_up(timeout_s=_TIMEOUT_S))
+            await self.leader.run(
+                self.leader.running_node().consensus.replication.role.primary.catch_up(timeout_s=_TIMEOUT_S)
+            )
         elif self.place is Place.FOLLOWER:
-            await self.target.run(self.target.running_node()._raft.read_barrier(timeout_s=_TIMEOUT_S))
+            await self.target.run(self.target.running_node().consensus.raft.read_barrier(timeout_s=_TIMEOUT_S))
         elif self.place is Place.WORKER:
             await asyncio.sleep(0.002)
 
@@ -235,18 +237,18 @@ class World(BaseWorld):
             puts = tuple(Put(key, value) for key, value in sorted(wanted.items() - current.items()))
             deletes = tuple(sorted(current.keys() - wanted.keys()))
             if puts or deletes:
-                await owner.run(owner.running_node()._raft.propose(Batch(puts, deletes), timeout_s=_TIMEOUT_S))
+                await owner.run(owner.running_node().consensus.raft.propose(Batch(puts, deletes), timeout_s=_TIMEOUT_S))
         vars(self.area.external).update(copy.deepcopy(state.external))
         self.now_s = state.now_s
         for cluster in self.clusters:
-            cluster.running_node()._core.clear_caches()
+            cluster.running_node().requests.core.clear_caches()
         await self.replicate()
 
     def decrypt_changes(self, earlier: State) -> dict[tuple[str, ...], Any]:
         """Return the records whose plaintext differs from an earlier state, by path. A deleted one is None."""
         changes = {}
         for owner, records in self._records.items():
-            barrier = owner.running_node()._barrier()
+            barrier = owner.running_node().consensus.barrier()
             for key in {key for key, _ in records.items() ^ earlier.records[owner].items()}:
                 old, new = (
                     barrier.decrypt(key, one[key]) if key in one else None for one in (earlier.records[owner], records)
@@ -261,6 +263,6 @@ class World(BaseWorld):
         offset = 1
         while offset < len(key):
             segment = segment_at(key, offset)
-            names.append(owner.running_node()._barrier().open_segment(key[:offset], segment))
+            names.append(owner.running_node().consensus.barrier().open_segment(key[:offset], segment))
             offset += len(segment)
         return names

@@ -55,7 +55,7 @@ async def check_keys(cluster: Cluster) -> None:
     """Check that an unsealed cluster can decrypt every record, unless it is in the middle of its first copy."""
     if not cluster.unsealed or (cluster.bookmark is not None and not cluster.bookmark.usable):
         return
-    seal = cluster.running_node()._seal
+    seal = cluster.running_node().consensus.seal
     await cluster.run(seal.refresh())
     for key, stored in cluster.state.stored_after(CLEAR_NAMES_END):
         try:

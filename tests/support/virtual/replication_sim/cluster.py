@@ -1,46 +1,36 @@
-"""A cluster of one real node, with its disk in memory and without sockets."""
+"""A cluster of one real node, with its disk in memory and without sockets.
+
+A copy of this module runs the last release (`credentials_sim/releases.py`), so it imports only what that release has.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import atexit
 import contextvars
 import random
 import shutil
-import tempfile
-from collections.abc import Callable, Coroutine
-from contextlib import ExitStack
-from functools import cache
+from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, TypeVar
-from unittest import mock
 
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
 from support.virtual.replication_sim.database import PLUGIN, Database
 from support.virtual.replication_sim.environment import CLUSTER_NAME, Trace
-from support.virtual.replication_sim.network import Endpoint, Network
+from support.virtual.replication_sim.network import Network
+from support.virtual.replication_sim.simulated_node import SimulatedNode, create_certificates
 
-import holdfast
 from holdfast.auth.approle import ApproleMethod
 from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.replication.records import Bookmark, Mode, ReplicationState, Site
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.assembly import Guards
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.kv import KvEngine
-from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.proto.errors import Fatal, OutcomeUnknown, ShareRejected, Unavailable
-from holdfast.server import plugins
-from holdfast.server.audit.settings import OwnPaths
-from holdfast.server.certificates.pki import create_ca, issue_node
-from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings, TlsFiles
-from holdfast.server.node import Node
-from holdfast.server.telemetry.metrics import Metrics
-from holdfast.server.workers.supervisor import Supervisor
+from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings
 
 T = TypeVar("T")
 
@@ -57,7 +47,9 @@ _UNUSED_JOBS = (
     "feature level",
     "API address",
     "loaded snapshots",
+    "keep-alive",
 )
+_PROBE_JOBS = ("admission probe", "read barrier probe", "links")
 _SLOW_JOBS = ("housekeeping", "deferred writes", "leases", "purge hold")
 
 
@@ -66,94 +58,11 @@ async def _rest_longer(rest_s: float) -> None:
     await asyncio.sleep(rest_s if rest_s < 0.5 else 8.0)
 
 
-@cache
-def _create_certificates(name: str) -> TlsFiles:
-    folder = Path(tempfile.mkdtemp(prefix="holdfast-simulation-"))
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    create_ca(folder, name)
-    files = issue_node(folder, name, [name])
-    return TlsFiles(cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(folder / "ca.crt"))
-
-
-class _Unused:
-    """Replaces a component that needs sockets, threads or real time, and has no part in replication."""
-
-    def start(self) -> None:
-        pass
-
-    def on_reload(self, _listener: object) -> None:
-        pass
-
-    def failures(self) -> list[object]:
-        return []
-
-    stop = step = check = check_here = reload_if_changed = note_request = start
-    available_bytes = 0
-
-
-class SimulatedNode(Node):
-    """The product's node, without the gateways, the disk space checks and the peer transport."""
-
-    def __init__(self, cluster: Cluster, config: NodeConfig, runtime: Runtime) -> None:
-        self._cluster = cluster
-        self.endpoint = Endpoint(cluster.network, cluster.name, Path(config.cluster.tls.ca_file).read_text())
-        with mock.patch.object(plugins, "ENGINES", cluster.engines):
-            super().__init__(config, runtime)
-
-    def _open_data_folder(self) -> None:
-        self._held = ExitStack()
-        self._folder = SimpleNamespace(check=lambda: None)
-        self._journal, self._home = self._cluster.journal, self._cluster.home
-
-    def _connect_peers(self) -> None:
-        self._metrics = Metrics(version=holdfast.__version__)
-        self._interceptor = SimpleNamespace(in_flight=0)
-        self._certificates = _Unused()
-        self._peer_certificate = None
-        self._workers = Supervisor(self._config, self._runtime, OwnPaths())
-        self._network = self.endpoint
-
-    def _open_audit(self) -> None:
-        super()._open_audit()
-        self._disk = _Unused()
-
-    def _make_leader_loops(self) -> None:
-        super()._make_leader_loops()
-        unused = _UNUSED_JOBS if len(self._cluster.members) > 1 else (*_UNUSED_JOBS, "clock")
-        self._loops = [loop for loop in self._loops if loop._name not in unused]
-        for loop in self._loops:
-            if loop._name in _SLOW_JOBS:
-                loop._rest = _rest_longer
-
-    def _watch_service(self, guards: Guards) -> None:
-        super()._watch_service(guards)
-        self._loops = [loop for loop in self._loops if loop._name != "keep-alive"]
-        if not self._cluster.probes_readiness:
-            probes = self._service.probes
-            self._loops = [loop for loop in self._loops if loop._name not in (*probes, "links")]
-            for probe in probes.values():
-                probe.reason = None
-            probes.clear()
-
-    def _wire_gateways(self) -> None:
-        self._loop_lag = self._app = _Unused()
-        self._grpc_health = SimpleNamespace(refresh=lambda: None, start=lambda: asyncio.sleep(0))
-        self._ports, self._metrics_server = SimpleNamespace(start=lambda: asyncio.sleep(0)), None
-        if hasattr(self, "_restorer"):  # this module also runs 0.6.0, whose node holds the parts itself
-            parts = SimpleNamespace(maker=self._snapshots, distribution=self._distribution, restorer=self._restorer)
-        else:
-            parts = self._snapshots
-        self.restorer = parts.restorer
-        self.snapshots = SnapshotStreams(
-            self._config.node_id,
-            handle=self._handle,
-            allowed=self._core.allowed,
-            maker=parts.maker,
-            distribution=parts.distribution,
-        )
-
-    def _on_fatal(self, error: Fatal) -> None:
-        self._cluster.report_fatal(error)
+def _choose_raft_timing(config: NodeConfig) -> Timing:
+    """A node without peers needs no frequent ticks."""
+    if len(config.cluster.initial_members) == 1:
+        return Timing(idle_heartbeat_s=5.0, rest_s=5.0, state_compare_s=60.0)
+    return Timing()
 
 
 class Cluster:
@@ -175,6 +84,7 @@ class Cluster:
         self.members: tuple[str, ...] = (name,)
         self.engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: database})))
         self.probes_readiness = False
+        self.raft_timing: Callable[[NodeConfig], Timing] = _choose_raft_timing
         self.clock_error_s = 0.0
         self.settings: dict[str, Any] = {}
         self.network = network
@@ -214,10 +124,22 @@ class Cluster:
     def report_fatal(self, error: Fatal) -> None:
         self._trace.violations.append(f"keys: {self} exits with {type(error).__name__}: {error}")
 
+    def runs_job(self, name: str) -> bool:
+        """Return whether the node needs this background job."""
+        if name == "clock":
+            return len(self.members) > 1
+        if name in _PROBE_JOBS:
+            return self.probes_readiness
+        return name not in _UNUSED_JOBS
+
+    def choose_rest(self, job: str, rest: Callable[[float], Awaitable[None]]) -> Callable[[float], Awaitable[None]]:
+        """Return how a job pauses. rest: as in the product."""
+        return _rest_longer if job in _SLOW_JOBS else rest
+
     async def start(self) -> None:
         """Start the node, sealed, and wait until it leads."""
         await self.wait_until_stopped()
-        tls, address = _create_certificates(self.members[0]), f"{self.name}:8200"
+        tls, address = create_certificates(self.members[0]), f"{self.name}:8200"
         members = tuple(
             InitialMember(node_id=name, cluster_address=f"{name}:8200", api_address=f"{name}:8200")
             for name in self.members
@@ -247,7 +169,7 @@ class Cluster:
         if len(self.members) > 1:
             return
         async with asyncio.timeout(30):
-            while self.node is not None and not self.node._raft.status().ready:  # noqa: ASYNC110 - virtual time
+            while self.node is not None and not self.node.consensus.raft.status().ready:  # noqa: ASYNC110 - virtual time
                 await asyncio.sleep(0.05)
 
     def crash(self) -> None:
@@ -261,8 +183,8 @@ class Cluster:
             self._stopping = self.spawn(self._stop(node))
 
     async def _stop(self, node: SimulatedNode) -> None:
-        await node._raft.stop()  # first, so that stopping the other components writes nothing
-        await node._stop_parts()
+        await node.consensus.raft.stop()  # first, so that stopping the other components writes nothing
+        await node.discard()
         if leftovers := asyncio.get_running_loop().tasks_of(self.name):  # such as shielded requests
             for task in leftovers:
                 task.cancel()
@@ -318,7 +240,7 @@ class Cluster:
     async def request(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:
         more.setdefault("timeout_s", TIMEOUT_S)
         request = Request(operation=Operation(operation), path=path, data=data or {}, **more)
-        return await self.run(self.running_node()._handle(request))
+        return await self.run(self.running_node().requests.handle(request))
 
     # The replication state. The checks use it to tell which history a cluster belongs to.
 
@@ -330,18 +252,20 @@ class Cluster:
     def replication_state(self) -> ReplicationState:
         """The replication state; for a cluster that is down, the one that it had last."""
         assert self._latest_node is not None
-        replication_state = self._latest_node._replication.state_tracker.current
+        replication_state = self._latest_node.consensus.replication.state_tracker.current
         assert replication_state is not None
         return replication_state
 
     @property
     def replicates(self) -> bool:
         """Whether replication is enabled."""
-        return self._latest_node is not None and self._latest_node._replication.state_tracker.current is not None
+        return (
+            self._latest_node is not None and self._latest_node.consensus.replication.state_tracker.current is not None
+        )
 
     @property
     def site(self) -> Site:
-        return self.running_node()._replication.site()
+        return self.running_node().consensus.replication.site()
 
     @property
     def following(self) -> ReplicationState | None:
@@ -370,21 +294,21 @@ class Cluster:
 
     @property
     def state(self) -> StateMachine:
-        return self.running_node()._raft.state
+        return self.running_node().consensus.raft.state
 
     @property
     def bookmark(self) -> Bookmark | None:
-        return self.running_node()._replication.receiver.current
+        return self.running_node().consensus.replication.receiver.current
 
     @property
     def copying(self) -> bool:
         """Whether this cluster is running and has an unfinished copy."""
-        return self.node is not None and not self.node._replication.state_tracker.whole
+        return self.node is not None and not self.node.consensus.replication.state_tracker.whole
 
     @property
     def restoring(self) -> bool:
         """Whether a snapshot restore is in progress."""
-        return self.node is not None and self.node.restorer._lock.locked()
+        return self.node is not None and self.node.leader.snapshots.restorer._lock.locked()
 
     @property
     def data_epoch(self) -> str:

@@ -22,7 +22,6 @@ from support.virtual.virtual_time import LoopWorker, VirtualLoop
 
 from holdfast.cluster.raft import node as raft_node
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.replication import fencing, receiver
 from holdfast.cluster.seal import reencryption, retirement
 from holdfast.common import clock
@@ -32,7 +31,6 @@ from holdfast.core.plugin.helpers import due_index
 from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.core.watch import watches
 from holdfast.engines.database import DatabaseEngine
-from holdfast.server import node
 from holdfast.server.audit import settings as audit_settings
 
 REQUEST_WINDOW_S, REQUESTS_GONE_S = 6, 8
@@ -40,9 +38,6 @@ REQUEST_WINDOW_S, REQUESTS_GONE_S = 6, 8
 
 CLUSTER_NAME: contextvars.ContextVar[str] = contextvars.ContextVar("cluster_name", default="")
 """The cluster that the current task belongs to."""
-
-_RAFT_TIMING = Timing(idle_heartbeat_s=5.0, rest_s=5.0, state_compare_s=60.0)
-"""A node without peers needs no frequent ticks."""
 
 _compile_pattern = cache(Pattern.compile)
 
@@ -126,7 +121,6 @@ def replacements(
     attributes: tuple[tuple[object, str, object], ...] = (
         (clock, "time", SimpleNamespace(monotonic=loop.time, clock_gettime=lambda _clock: loop.time())),
         (raft_node, "Worker", LoopWorker),
-        (node, "raft_timing", lambda config: _RAFT_TIMING if len(config.cluster.initial_members) == 1 else Timing()),
         (audit_settings, "_drill_device", lambda _folder: None),  # a file device needs a thread
         (receiver, "RETRY_DELAY_S", 0.5),
         (fencing, "SIDE_EFFECT_S", 5.0),
@@ -136,7 +130,6 @@ def replacements(
         (DatabaseEngine, "period_s", 3),
         (periodic, "PERIOD_S_MIN", 3.0),
         (watches, "PULSE_S", 1.0),
-        (node, "overwrite_freed_memory_soon", lambda: None),
         (StateMachine, "request_window_ms", REQUEST_WINDOW_S * 1000),
         (reencryption, "REQUESTS_GONE_MS", REQUESTS_GONE_S * 1000),
         (retirement, "REQUESTS_GONE_MS", REQUESTS_GONE_S * 1000),

@@ -94,6 +94,9 @@ class Endpoint:
     def on_call_limit(self, _listener: Callable[[], None]) -> None:
         pass
 
+    def reload_certificates(self) -> None:
+        """Do nothing: there is no TLS."""
+
     async def identify(self, address: str) -> str:
         raise NotImplementedError(f"a simulated cluster has fixed members, so {address} cannot join")
 

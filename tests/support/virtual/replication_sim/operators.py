@@ -49,7 +49,7 @@ async def drop_keys(world: World) -> None:
     world.trace.add(f"  {cluster}: rotate the data key and drop the others")
     await world.admin(cluster, "update", "sys/rotate/config", {"reencrypt": True, "keep_terms": 1, "rate": 500})
     await world.admin(cluster, "update", "sys/rotate")
-    seal = cluster.running_node()._seal
+    seal = cluster.running_node().consensus.seal
     if await world.wait_until(lambda: len(seal.barrier.keyring.terms) == 1, REQUESTS_GONE_S + 5):
         world.counts["keys dropped"] += 1
 

@@ -63,7 +63,7 @@ def _find_obstacles(world: World) -> dict[str, str]:
 
 def _is_fenced(cluster: Cluster) -> bool:
     try:
-        cluster.running_node()._replication.fence.check_writes()
+        cluster.running_node().consensus.replication.fence.check_writes()
     except Unavailable:
         return True
     return False
@@ -77,7 +77,7 @@ def _find_departed(cluster: Cluster) -> list[str]:
 
 def _is_rejected(cluster: Cluster) -> bool:
     """Return whether the status of a secondary asks for an operator. Its state is "copying" while it retries."""
-    progress = cluster.running_node()._replication.receiver.progress
+    progress = cluster.running_node().consensus.replication.receiver.progress
     return progress.state == "refused" or (progress.state == "copying" and "run update-primary" in progress.trouble)
 
 
@@ -163,7 +163,7 @@ async def _check_secondaries(world: World, primary: Cluster, values: Mapping[str
         following = cluster.following
         if following is None:
             continue
-        readiness = cluster.running_node()._replication.readiness
+        readiness = cluster.running_node().consensus.replication.readiness
         if not await world.wait_until(lambda readiness=readiness: not readiness.problems(), 5):
             raise Violation(f"readiness: {cluster} cannot be promoted: {readiness.problems()}")
         if following.mode is not Mode.PERFORMANCE:

@@ -42,7 +42,7 @@ class Watcher:
 
     async def _receive(self, token: str) -> None:
         request = Request(operation=Operation.READ, path=api_path(SECRET), token=token, needs=VERSIONED_SECRETS)
-        watches = self.cluster.running_node()._watches
+        watches = self.cluster.running_node().requests.watches
         async with watches.open([request], since=self._position, heartbeat_s=1) as watch:
             async for message in watch:
                 self._position = message.revision

@@ -31,7 +31,9 @@ async def accepts(site: Site, secret_id: str) -> bool:
 
 async def local_records(site: Site) -> list[str]:
     node = site.cluster.running_node()
-    return list(await walk(Transaction(node._consensus, node._seal.barrier), "local/mount", limit=100))
+    return list(
+        await walk(Transaction(node.consensus.instrumented, node.consensus.seal.barrier), "local/mount", limit=100)
+    )
 
 
 async def until_no_local_records(site: Site) -> None:

@@ -244,7 +244,7 @@ def test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret() -> No
         await london.write("sys/auth/approle", type="approle")
         await london.write("sys/mounts/database", type="database")
         await paris.follow(london)
-        core, accepting, denied = london.cluster.running_node()._core, {}, 0
+        core, accepting, denied = london.cluster.running_node().requests.core, {}, 0
         mounts = core._router.mounted(await mount_table(core._committer.transaction(), ROOT), ROOT)
         specs = [(mount.path, spec) for mount in mounts if mount.kind != "system" for spec in mount.specs]
         specs += [(mount.path, spec) for mount, _ in core._router._system.values() for spec in mount.engine.paths()]

@@ -113,7 +113,7 @@ def test_an_interrupted_wait_is_abandoned_and_the_primary_accepts_writes(interru
             await paris.cluster.start()
             await paris.cluster.unseal()
         elif interruption == "new term":
-            raft = paris.cluster.running_node()._raft
+            raft = paris.cluster.running_node().consensus.raft
             with mock.patch.object(raft, "leader_term", return_value=raft.leader_term() + 2):
                 await asyncio.sleep(1)
         else:
@@ -128,7 +128,7 @@ def test_an_interrupted_wait_is_abandoned_and_the_primary_accepts_writes(interru
 def test_a_report_that_is_stored_just_before_a_write_of_a_promotion_does_not_fail_it(write: int) -> None:
     async def test(london: Site, paris: Site) -> None:
         await paris.follow(london)
-        transitions = paris.cluster.running_node()._replication.transitions
+        transitions = paris.cluster.running_node().consensus.replication.transitions
         store, writes, reports = transitions._store, iter(range(100)), []
 
         async def store_after_a_report(*arguments: Any) -> Any:
@@ -152,7 +152,7 @@ def test_failure_after_point_of_no_return_is_reported_and_leader_finishes() -> N
     async def test(london: Site, paris: Site) -> None:
         await paris.follow(london)
         with mock.patch.object(
-            paris.cluster.running_node()._replication.transitions, "_gaps", side_effect=NoLeader("")
+            paris.cluster.running_node().consensus.replication.transitions, "_gaps", side_effect=NoLeader("")
         ):
             with pytest.raises(OutcomeUnknown, match="the promotion has begun"):
                 await paris.recover(PROMOTE)

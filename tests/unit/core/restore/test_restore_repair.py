@@ -91,7 +91,7 @@ async def rotate_and_issue(site: Site) -> dict[str, Any]:
 
 def begin(site: Site) -> Transaction:
     node = site.cluster.running_node()
-    return Transaction(node._raft, node._barrier())
+    return Transaction(node.consensus.raft, node.consensus.barrier())
 
 
 @pytest.mark.parametrize("way", ["repair", "prefix"])
@@ -342,7 +342,7 @@ def test_unreadable_lease_is_reported_and_hides_no_other() -> None:
         intact = await issue(site)
         txn = begin(site)
         txn.put(f"local/lease/entry/{damaged['lease']}", b"damaged")
-        await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
+        await site.cluster.running_node().consensus.raft.propose(txn.batch(), timeout_s=1)
         await restore(site, snapshot)
         assert await reported(site) == ["db/", intact["lease"]]
 
@@ -352,7 +352,7 @@ def test_unreadable_lease_is_reported_and_hides_no_other() -> None:
 @pytest.mark.parametrize("skip", [False, True])
 def test_no_credential_is_issued_after_the_comparison(skip: bool) -> None:
     async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
-        restorer = site.cluster.running_node()._snapshots.restorer
+        restorer = site.cluster.running_node().leader.snapshots.restorer
         compare = restorer._compare
 
         async def compare_and_issue(*arguments: Any) -> Any:
@@ -455,7 +455,7 @@ def test_unreadable_mount_table_hides_no_other_namespace(is_removed: bool) -> No
         txn = begin(site)
         scope = (await stored_namespaces(txn)).locate("", "damaged/sys").scope
         txn.put(scope.shared(MOUNTS_NAME), b"damaged")
-        await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
+        await site.cluster.running_node().consensus.raft.propose(txn.batch(), timeout_s=1)
         await restore(site, snapshot)
         assert "could not read" in (await repair(site))[-1]
         site.cluster.network.cut.clear()
@@ -653,7 +653,7 @@ def test_unreadable_tombstone_is_reported_although_no_external_mount_remains() -
         (tombstone,) = filter(is_tombstone, await walk(begin(site), "shared"))
         txn = begin(site)
         txn.put(f"shared/{tombstone}", b"damaged")
-        await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
+        await site.cluster.running_node().consensus.raft.propose(txn.batch(), timeout_s=1)
         await restore(site, snapshot)
         assert await reported(site) == [f"{tombstone.split('/')[-2]}/"]
 

@@ -12,7 +12,7 @@ from holdfast.server.audit.step_down import STEP_DOWN_EVERY_S
 
 
 def leads(site: Site) -> bool:
-    return site.cluster.running_node()._raft.leads()
+    return site.cluster.running_node().consensus.raft.leads()
 
 
 def reject_requests(receiver: Receiver, site: Site) -> None:

@@ -53,7 +53,7 @@ async def test_contact_prevents_self_initialization_across_restarts_but_not_manu
         await site.stop()
         await site.start(0)
         await site.wait_advice(0, "has made contact from n1")
-        response = await site.running[0]._handle(Request(operation=Operation.UPDATE, path="sys/init"))
+        response = await site.running[0].requests.handle(Request(operation=Operation.UPDATE, path="sys/init"))
         assert "the declared requests never run" in response.warnings[0]
 
 
@@ -135,7 +135,7 @@ async def test_cluster_that_could_return_empty_is_reported(tmp_path: Path, targe
             await site.start(0, snapshots=target and {"target": target})
             await site.wait_ready(0)
         assert ("self_initialization_may_repeat" in [entry["event"] for entry in entries]) == warns
-        assert bool(list(check_initialization(mock.Mock(config=site.running[0]._config)))) == warns
+        assert bool(list(check_initialization(mock.Mock(config=site.running[0].base.config)))) == warns
 
 
 @virtual

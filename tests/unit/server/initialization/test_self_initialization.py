@@ -47,7 +47,7 @@ async def test_manual_init_with_declared_seal_leaves_cluster_unsealed(tmp_path: 
         await nodes.start(0, initialize=None)
         await nodes.call("sys/init", "update")
         assert not nodes.running[0].sealed
-        assert (await nodes.running[0]._sealing.wraps.stored()).find("file")
+        assert (await nodes.running[0].keys.sealing.wraps.stored()).find("file")
         with pytest.raises(NotFound, match="did not initialize itself"):
             await nodes.call("sys/init/keys")
 
@@ -62,9 +62,9 @@ async def test_follower_that_receives_manual_init_responds_once_it_is_unsealed(
         statuses = [await nodes.wait_status(number, lambda status: status["leader_id"]) for number in (0, 1)]
         follower = nodes.running[1 if statuses[0]["leader_id"] == "n0" else 0]
         async with asyncio.timeout(90):  # until it has the cluster's history ID, a forwarded request gets 503
-            while not follower._raft.status().history_id:  # noqa: ASYNC110
+            while not follower.consensus.raft.status().history_id:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
-        await follower._handle(Request(operation=Operation.UPDATE, path="sys/init", timeout_s=180))
+        await follower.requests.handle(Request(operation=Operation.UPDATE, path="sys/init", timeout_s=180))
         assert not follower.sealed
 
 
@@ -72,7 +72,7 @@ async def test_manual_init_with_failing_provider_returns_keys_and_warning(tmp_pa
     async with new_nodes(tmp_path) as nodes:
         (tmp_path / "age").write_text("")
         await nodes.start(0, initialize=None)
-        response = await nodes.running[0]._handle(Request(operation=Operation.UPDATE, path="sys/init"))
+        response = await nodes.running[0].requests.handle(Request(operation=Operation.UPDATE, path="sys/init"))
         assert len(response.data["keys"]) == 5
         assert "auto-unseal does not work yet" in response.warnings[0]
 
@@ -95,7 +95,7 @@ async def test_cluster_is_founded_only_when_all_nodes_are_empty(tmp_path: Path, 
             shutil.rmtree(tmp_path / f"data-{number}")
         await nodes.start(survivor, *emptied)
         for number in emptied:
-            loop = nodes.running[number]._initialization
+            loop = nodes.running[number].leader.initialization
             now = await nodes.wait_status(
                 number, lambda now, loop=loop: now["initialized"] or "already has the data" in loop.advise()
             )
@@ -150,7 +150,7 @@ async def test_initialization_continues_as_each_cause_is_fixed(tmp_path: Path) -
         assert not (await nodes.wait_advice(0, "provider fails"))["initialized"]
         (tmp_path / "moved").rename(tmp_path / "age")
         await nodes.wait_advice(0, "the request user failed")
-        await nodes.running[0]._snapshots.schedule.step()
+        await nodes.running[0].leader.snapshots.schedule.step()
         assert not (tmp_path / "backups").exists()
         replace_file(password_file, b"correct horse", mode=0o600)
         await nodes.check_finished()
@@ -206,12 +206,12 @@ def halt_after(node: Node, steps: int) -> asyncio.Event:
         return run
 
     class CountedConsensus:
-        propose = staticmethod(counted(node._consensus.propose))
+        propose = staticmethod(counted(node.consensus.instrumented.propose))
 
         def __getattr__(self, name: str) -> Any:
-            return getattr(node._consensus, name)
+            return getattr(node.consensus.instrumented, name)
 
-    initialization = node._initialization
+    initialization = node.leader.initialization
     initialization.consensus = CountedConsensus()
     initialization.handle = counted(initialization.handle)
     initialization.seal.initialize = counted(initialization.seal.initialize)
@@ -269,7 +269,7 @@ async def test_stored_keys_unseal_and_follow_a_rekey(tmp_path: Path, *, verify: 
         await nodes.check_finished()
         await rekey(backup=True)
         snapshot = tmp_path / "snapshot"
-        snapshot.write_bytes(b"".join([part.data async for part in nodes.running[0]._snapshots.maker.make()]))
+        snapshot.write_bytes(b"".join([part.data async for part in nodes.running[0].leader.snapshots.maker.make()]))
         await nodes.call("sys/seal", "update")
         assert decrypt(read_unseal_keys(snapshot).keys[0]) == await fetch_key()
         assert not (await nodes.call("sys/unseal", "update", key=await fetch_key()))["sealed"]
@@ -289,5 +289,5 @@ async def test_new_cluster_keeps_backups_of_another(tmp_path: Path) -> None:
         await nodes.start(0, snapshots={"target": "backups", "keep": 1, "keep_for": "1s"})
         await nodes.call("sys/init", "update")
         await nodes.wait_status(0, lambda _: len(list(foreign.parent.glob("*.hfsnap"))) == 2)
-        await nodes.running[0]._snapshots.schedule._remove_old(just_saved="")
+        await nodes.running[0].leader.snapshots.schedule._remove_old(just_saved="")
     assert foreign.read_text() == "old"

@@ -75,7 +75,7 @@ class Nodes:
 
     async def write(self, number: int, path: str, **data: Any) -> Any:
         request = Request(operation=Operation.UPDATE, path=path, data=data, token=self.token)
-        return (await self.running[number]._handle(request)).data
+        return (await self.running[number].requests.handle(request)).data
 
     def force_init_file(self, number: int) -> Path:
         return self.folder / f"data-{number}" / automatic.FORCE_INIT_FILE
@@ -93,15 +93,17 @@ class Nodes:
         await self.write(number, "sys/unseal", key=self.share)
 
     async def wait_joined(self, number: int) -> None:
-        await until(lambda: self.running[number]._seal.initialized and self.members(number).count(f"vault-{number}"))
+        await until(
+            lambda: self.running[number].consensus.seal.initialized and self.members(number).count(f"vault-{number}")
+        )
 
     async def wait_problem(self, number: int, text: str) -> None:
         request = Request(operation=Operation.READ, path="sys/seal-status")
-        await until(lambda: text in self.running[number]._automatic_join.problem)
-        assert text in (await self.running[number]._handle(request)).data["next_step"]
+        await until(lambda: text in self.running[number].keys.automatic_join.problem)
+        assert text in (await self.running[number].requests.handle(request)).data["next_step"]
 
     def members(self, number: int) -> list[str]:
-        return [peer.member.node_id for peer in self.running[number]._raft.status().peers]
+        return [peer.member.node_id for peer in self.running[number].consensus.raft.status().peers]
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -116,7 +118,7 @@ def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Nodes:
     # A stall must not make a node seem unreachable: `sys/init` then fails, and unsealing skips that node.
     monkeypatch.setattr(automatic, "TIMEOUT_S", PATIENCE_S)
     monkeypatch.setattr("holdfast.cluster.peer.network.PeerLimits", patient)
-    monkeypatch.setattr("holdfast.server.node.overwrite_freed_memory_soon", lambda: None)
+    monkeypatch.setattr("holdfast.server.assembly.machine.overwrite_freed_memory_soon", lambda: None)
     return Nodes(tmp_path)
 
 
@@ -182,7 +184,7 @@ async def test_init_is_rejected_while_peer_is_unreachable(
         with pytest.raises(Unavailable, match=f"may already have one.*{silent}.*force-init"):
             await nodes.write(0, "sys/init")
         assert nodes.members(0) == []
-        assert "operator init" not in nodes.running[0]._automatic_join.problem
+        assert "operator init" not in nodes.running[0].keys.automatic_join.problem
 
         nodes.force_init_file(0).touch()
         await nodes.initialize(0)
@@ -224,7 +226,7 @@ async def test_a_node_does_not_join_without_the_secret_or_under_another_cluster_
     await nodes.start(2, top={"cluster_name": "staging"})
     await nodes.wait_problem(1, "cannot be reached: certificate")
     await nodes.wait_problem(1, "all nodes need the same secret")
-    assert "operator init" not in nodes.running[1]._automatic_join.problem
+    assert "operator init" not in nodes.running[1].keys.automatic_join.problem
     await nodes.wait_problem(2, "this cluster is named holdfast")
     with pytest.raises(FailedPrecondition, match=r"does not start a second cluster.*vault-0 responded"):
         await nodes.write(2, "sys/init")
@@ -235,7 +237,7 @@ async def test_a_node_does_not_join_without_the_secret_or_under_another_cluster_
 async def test_a_node_that_trusts_the_cluster_but_is_not_trusted_does_not_join(nodes: Nodes) -> None:
     leader = await nodes.start_alone(0)
     await nodes.start(1, f"{OTHER_SECRET}\n{SECRET}\n")
-    await until(lambda: leader._network.stats().rejections.get("certificate"))
+    await until(lambda: leader.base.network.stats().rejections.get("certificate"))
     assert nodes.members(0) == ["vault-0"]
     await nodes.stop(0)
     await nodes.start(0, f"{SECRET}\n{OTHER_SECRET}\n")  # as during a rotation of the secret
@@ -266,13 +268,15 @@ async def test_a_node_cannot_take_the_id_of_a_member_at_another_address(nodes: N
 async def test_a_running_node_renews_its_peer_certificate(nodes: Nodes, age_days: int) -> None:
     clock, behind_s = Runtime().wall_clock, age_days * DAY_S
     node = await nodes.start(0, runtime=Runtime(wall_clock=lambda: clock() - behind_s))
-    first_expiry_s = node._network.stats().certificate_not_after_s
-    pause_s = await node._peer_certificate.step(node._network.reload_certificates)
+    first_expiry_s = node.base.network.stats().certificate_not_after_s
+    pause_s = await node.base.stores.peer_certificate.step(node.base.network.reload_certificates)
     assert pause_s <= 5, "a node cannot connect from the correction of its clock until the next check"
-    assert node._network.stats().certificate_not_after_s == first_expiry_s
+    assert node.base.network.stats().certificate_not_after_s == first_expiry_s
     behind_s = 0
-    await node._peer_certificate.step(node._network.reload_certificates)
-    assert node._network.stats().certificate_not_after_s - first_expiry_s == pytest.approx(age_days * DAY_S, abs=3600)
+    await node.base.stores.peer_certificate.step(node.base.network.reload_certificates)
+    assert node.base.network.stats().certificate_not_after_s - first_expiry_s == pytest.approx(
+        age_days * DAY_S, abs=3600
+    )
 
 
 def test_ca_derived_from_join_secret_is_stable() -> None:

@@ -28,7 +28,7 @@ async def settle(site: Site) -> list[str]:
     """Give the leader the time for a whole move, and return the differences that a node reports."""
     await asyncio.sleep(2.5 * REST_S)
     differences = (await site.cluster.request("read", "sys/seal-status")).data.get("differing_seal_providers", [])
-    metrics = site.cluster.running_node()._metrics.exposition()
+    metrics = site.cluster.running_node().base.metrics.exposition()
     assert (b"holdfast_seal_provider_differs{" in metrics) == bool(differences)
     return differences
 
@@ -45,7 +45,7 @@ async def remove(site: Site) -> None:
 
 async def set_level(site: Site, level: FeatureLevel) -> None:
     """Store a feature level, and no baselines, as in an upgraded cluster."""
-    consensus = site.cluster.running_node()._consensus
+    consensus = site.cluster.running_node().consensus.instrumented
     seal = Put(SEAL_KEY, with_level((await consensus.get(SEAL_KEY)).value, level))
     await site.cluster.run(consensus.propose(Batch(puts=(seal,), deletes=(BASELINES_KEY,)), timeout_s=5))
 
@@ -112,7 +112,7 @@ def test_key_that_fails_its_test_is_reported_and_not_stored() -> None:
 def test_move_waits_until_every_member_declares_and_verifies_the_key() -> None:
     async def scenario(services: KeyServices, first: Site, second: Site) -> None:
         await services.restart(first, seal=NEW)
-        if not first.cluster.running_node()._raft.leads():
+        if not first.cluster.running_node().consensus.raft.leads():
             await second.write("sys/step-down")
         assert await settle(first) == ["kms (key_id)"]
         with pytest.raises(FailedPrecondition, match="declare different keys"):
@@ -139,7 +139,7 @@ def test_operator_moves_without_a_member_that_is_down() -> None:
         for site in (first, second, first):
             await site.write(f"{PROVIDER}/apply")
         assert await settle(first) == ["kms (previous wrap)"]
-        wraps = first.cluster.running_node()._sealing.wraps
+        wraps = first.cluster.running_node().keys.sealing.wraps
         assert [old.parameters["key_id"] for old in (await wraps.read()).require("kms").previous] == ["new", "old"]
         with pytest.raises(FailedPrecondition, match="seal-provider finish"):
             await wraps.renewed(bytes(32))
@@ -192,7 +192,7 @@ def test_difference_from_before_the_upgrade_waits_for_confirmation() -> None:
         assert await settle(site) == ["kms (key_id)"]
         with pytest.raises(FailedPrecondition, match="needs feature level 6"):
             await site.write(f"{PROVIDER}/apply")
-        assert await site.cluster.running_node()._consensus.get(BASELINES_KEY) is None
+        assert await site.cluster.running_node().consensus.instrumented.get(BASELINES_KEY) is None
         await set_level(site, FeatureLevel.V0_7)
         assert await settle(site) == ["kms (key_id)"]
         await site.write(f"{PROVIDER}/apply")
@@ -219,11 +219,11 @@ def test_new_key_version_is_reported_below_level_6_and_then_adopted() -> None:
 
 def test_service_that_reports_no_versions_causes_no_new_wrap() -> None:
     async def scenario(services: KeyServices, site: Site) -> None:
-        before = await site.cluster.running_node()._consensus.get(PROVIDERS_KEY)
+        before = await site.cluster.running_node().consensus.instrumented.get(PROVIDERS_KEY)
         services.reports_versions = False
         await services.restart(site)
         assert await settle(site) == []
-        assert await site.cluster.running_node()._consensus.get(PROVIDERS_KEY) == before
+        assert await site.cluster.running_node().consensus.instrumented.get(PROVIDERS_KEY) == before
 
     run_declared(scenario, OLD)
 

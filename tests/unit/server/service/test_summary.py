@@ -45,7 +45,7 @@ async def read(site: Site, path: str = "sys/service-status") -> dict[str, Any]:
 
 
 async def scrape(site: Site) -> list[str]:
-    metrics = site.cluster.running_node()._metrics
+    metrics = site.cluster.running_node().base.metrics
     await site.cluster.run(metrics.refresh())
     return metrics.exposition().decode().splitlines()
 
@@ -94,7 +94,7 @@ def test_node_that_restarts_without_audit_is_never_ready_and_can_be_repaired() -
         receiver.lost = True
         await site.cluster.unseal()
         for _ in range(20):
-            assert not site.cluster.running_node()._health().ready
+            assert not site.cluster.running_node().health.node.report().ready
             await asyncio.sleep(0.5)
         assert await readiness(site) == (False, "audit_failed")
         await site.recover("sys/recovery/audit/first", type="second")
@@ -109,13 +109,13 @@ def test_damaged_record_makes_node_unready_exactly_if_every_request_needs_it() -
         node = site.cluster.running_node()
 
         async def replace_record(path: str, content: bytes | None) -> bytes | None:
-            txn = Transaction(node._consensus, node._barrier())
+            txn = Transaction(node.consensus.instrumented, node.consensus.barrier())
             earlier = await txn.get(path)
             if content is None:
                 txn.delete(path)
             else:
                 txn.put(path, content)
-            await node._consensus.propose(txn.batch(), timeout_s=5)
+            await node.consensus.instrumented.propose(txn.batch(), timeout_s=5)
             await asyncio.sleep(1.6)
             return earlier
 
@@ -130,7 +130,7 @@ def test_damaged_record_makes_node_unready_exactly_if_every_request_needs_it() -
         await site.write("sys/quotas/rate-limit/all", rate=1000)
         orphan = await site.cluster.request("update", "auth/token/create-orphan", token=site.token)
         tokens = site.token, orphan.auth["client_token"]
-        txn = Transaction(node._consensus, node._barrier())
+        txn = Transaction(node.consensus.instrumented, node.consensus.barrier())
         needed = {ROOT.shared(MOUNTS_NAME), AUDIT_TABLE, NAMESPACES, STATE_PATH, SETTING_PATH, rules_path(ROOT)}
         paths = {*needed, *await find_paths(txn, "shared/*"), *await find_paths(txn, "local/*")}
         outages = set()
@@ -157,7 +157,9 @@ def test_exhausted_quota_and_full_barrier_queue_leave_node_ready() -> None:
         assert await site.get() == "a", "the probes use none of the quota"
         with pytest.raises(Overloaded):
             await site.get()
-        with mock.patch.object(site.cluster.running_node()._consensus, "read_barrier", side_effect=Overloaded("full")):
+        with mock.patch.object(
+            site.cluster.running_node().consensus.instrumented, "read_barrier", side_effect=Overloaded("full")
+        ):
             await asyncio.sleep(3)
             assert await readiness(site) == (True, "")
 
@@ -200,7 +202,7 @@ def test_performance_secondary_is_unready_during_its_copy_but_not_without_its_pr
         following = asyncio.create_task(secondary.follow(primary, PERFORMANCE))
         states = set()
         while not following.done():
-            states.add(secondary.cluster.running_node()._service.summarize())
+            states.add(secondary.cluster.running_node().health.node.monitor.summarize())
             await asyncio.sleep(0.002)
         await following
         assert ("unavailable", "syncing") in states
@@ -267,7 +269,7 @@ def test_last_ready_voter_leaves_only_with_force() -> None:
 
 def test_follower_reports_the_leaders_full_disk_and_its_own_lag() -> None:
     async def scenario(leader: Site, follower: Site, _other: Site) -> None:
-        service = leader.cluster.running_node()._service
+        service = leader.cluster.running_node().health.node.monitor
         guards = mock.Mock(wraps=service._guards, check_disk_space=mock.Mock(side_effect=NoSpace("full")))
         with mock.patch.object(service, "_guards", guards):
             assert await readiness(leader) == (True, "disk_low")
@@ -275,7 +277,7 @@ def test_follower_reports_the_leaders_full_disk_and_its_own_lag() -> None:
             assert (status["serves_reads"], status["serves_writes"], status["reason"]) == (True, False, "disk_low")
 
         with mock.patch.object(
-            follower.cluster.running_node()._consensus, "read_barrier", side_effect=Unavailable("x")
+            follower.cluster.running_node().consensus.instrumented, "read_barrier", side_effect=Unavailable("x")
         ):
             await asyncio.sleep(2)
             assert await readiness(follower) == (False, "catching_up")

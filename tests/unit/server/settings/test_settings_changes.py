@@ -109,7 +109,7 @@ def vary(value: Any) -> Any:
     if isinstance(value, list | tuple):
         return [*value, "127.0.0.9"]
     if isinstance(value, dict):  # the files of a TLS identity
-        return msgspec.to_builtins(cluster._create_certificates("other"))
+        return msgspec.to_builtins(cluster.create_certificates("other"))
     return f"1{value}" if value and value[0].isdigit() else "other"
 
 
@@ -153,7 +153,7 @@ def restart_with(keys: Sequence[str], *, from_the_start: bool = False) -> Outcom
         await site.cluster.start()
         await site.cluster.unseal()
         await asyncio.sleep(3)
-        consensus = site.cluster.running_node()._consensus
+        consensus = site.cluster.running_node().consensus.instrumented
         records = {key: record.value for key, record in await consensus.scan(b"", 10_000)}
         members = [peer.member for peer in consensus.status().peers]
         status = await site.cluster.request("read", "sys/seal-status")
@@ -163,7 +163,6 @@ def restart_with(keys: Sequence[str], *, from_the_start: bool = False) -> Outcom
         mock.patch.object(ProviderProcesses, "run", KeyServices().run),
         mock.patch.object(cluster, "SimulatedNode", create_changed),
         mock.patch.object(cluster, "_UNUSED_JOBS", {*cluster._UNUSED_JOBS} - {"API address"}),
-        mock.patch.object(cluster.Supervisor, "start"),
         mock.patch.object(SnapshotSchedule, "start"),  # virtual time does not wait for threads
         mock.patch.object(target_thread, "start_call", asyncio.to_thread),
     ):

@@ -59,7 +59,7 @@ def test_rolling_change_is_reported_until_it_ends_and_leaders_ttl_applies() -> N
         for _ in range(3):
             await first.write("sys/step-down")
             ttls_s = [await token_ttl(site) for site in (first, second)]
-            assert ttls_s == [3600 if second.cluster.running_node()._raft.leads() else 768 * 3600] * 2
+            assert ttls_s == [3600 if second.cluster.running_node().consensus.raft.leads() else 768 * 3600] * 2
             await asyncio.sleep(3)
         await restart(first, max_lease_ttl=3600)
         assert await differences(first, second) == [[], []]
@@ -117,7 +117,7 @@ def test_unaudited_secondary_is_reported_on_both_sides_until_it_has_a_device() -
         await london.enable_audit("first")
         assert "has no audit device" in await activate(paris, await invite(london), skip_audit_devices=True)
         assert await differences(london, paris) == [UNAUDITED, UNAUDITED]
-        metrics = paris.cluster.running_node()._metrics.exposition()
+        metrics = paris.cluster.running_node().base.metrics.exposition()
         assert b'holdfast_replication_secondary_unaudited{secondary="paris"} 1.0' in metrics
         await paris.enable_audit("second")
         assert await differences(london, paris) == [[], []]

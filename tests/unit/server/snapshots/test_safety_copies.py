@@ -60,7 +60,7 @@ def test_copy_has_every_write_acknowledged_before_the_restore() -> None:
     async def test(london: Site) -> None:
         await london.put("night")
         night, acknowledged = await save(london), []
-        copies_of_node = london.cluster.running_node()._snapshots.safety_copies
+        copies_of_node = london.cluster.running_node().leader.snapshots.safety_copies
         write_file = copies_of_node._write_file
 
         async def write() -> None:
@@ -94,7 +94,7 @@ def test_command_stops_if_the_copy_fails_unless_overridden(command: str) -> None
 
         full = OSError(errno.ENOSPC, "No space left on device")
         with mock.patch.object(
-            paris.cluster.running_node()._snapshots.safety_copies._spool, "check_disk_space", side_effect=full
+            paris.cluster.running_node().leader.snapshots.safety_copies._spool, "check_disk_space", side_effect=full
         ):
             with pytest.raises(FailedPrecondition, match=r"No space left.*-skip-safety-copy"):
                 await run()
@@ -211,7 +211,7 @@ def test_status_mentions_the_copy_and_that_the_original_may_be_running(drill: bo
 def test_copy_is_saved_after_its_directory_was_removed() -> None:
     async def test(london: Site) -> None:
         await london.put("night")
-        shutil.rmtree(london.cluster.running_node()._data_dir / FOLDER)
+        shutil.rmtree(london.cluster.running_node().base.data_dir / FOLDER)
         await restore(london, await save(london))
         assert len(await copies(london)) == 1
 
@@ -220,7 +220,7 @@ def test_copy_is_saved_after_its_directory_was_removed() -> None:
 
 def test_other_files_in_the_directory_are_not_copies() -> None:
     async def test(london: Site) -> None:
-        (london.cluster.running_node()._data_dir / FOLDER / f"{'x' * 64}.hfsnap").touch()
+        (london.cluster.running_node().base.data_dir / FOLDER / f"{'x' * 64}.hfsnap").touch()
         assert await copies(london) == []
 
     run_sites(test, 1)
@@ -231,7 +231,7 @@ def test_rejected_update_primary_during_a_copy_keeps_the_primary() -> None:
         await london.put("1")
         await paris.follow(london)
         token = await invite(berlin, "paris")
-        tracker = paris.cluster.running_node()._replication.state_tracker
+        tracker = paris.cluster.running_node().consensus.replication.state_tracker
         operation_token = await paris.operation_token()
         with mock.patch.object(tracker, "whole", False), pytest.raises(FailedPrecondition, match="set confirm"):
             await paris.recover(f"{DR}/secondary/update-primary", token=token, dr_operation_token=operation_token)

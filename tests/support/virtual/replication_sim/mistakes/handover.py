@@ -40,7 +40,7 @@ class HandoverWorld(BaseWorld):
             node.members, node.shares = _NODES, self.shares
 
     def find_leader(self) -> Cluster | None:
-        return next((one for one in self.nodes if one.node is not None and one.node._raft.leader_term()), None)
+        return next((one for one in self.nodes if one.node is not None and one.node.consensus.raft.leader_term()), None)
 
     async def write(self, node: Cluster) -> None:
         secret = self.unique("secret/")

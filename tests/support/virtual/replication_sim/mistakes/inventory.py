@@ -62,7 +62,7 @@ class Inventory:
         return {cluster: self.scan(cluster) for cluster in self._clusters}
 
     def scan(self, cluster: Cluster) -> Holdings:
-        if cluster.node is not None and cluster.node._raft.status().ready:
+        if cluster.node is not None and cluster.node.consensus.raft.status().ready:
             self._learn_keys()
             self._holdings[cluster] = Holdings(
                 data=self._find_writes(_read_consistent_data(cluster)),
@@ -102,7 +102,7 @@ class Inventory:
     def _learn_keys(self) -> None:
         for cluster in self._clusters:
             if cluster.unsealed:
-                keys = cluster.running_node()._seal.barrier.keyring.export_data_keys()
+                keys = cluster.running_node().consensus.seal.barrier.keyring.export_data_keys()
                 if keys not in self._barriers:
                     self._barriers[keys] = Barrier(Keyring.from_data_keys(keys), bytes)
 
@@ -127,7 +127,7 @@ def safety_copy_folder(cluster: Cluster) -> Path:
 def _read_consistent_data(cluster: Cluster) -> Iterable[tuple[bytes, bytes]]:
     """Return a cluster's records without an unfinished copy, which counts for nothing if its source is lost."""
     state = cluster.state
-    bookmark = None if cluster.is_primary else cluster.running_node()._replication.receiver.bookmark
+    bookmark = None if cluster.is_primary else cluster.running_node().consensus.replication.receiver.bookmark
     if bookmark is not None and not bookmark.usable:
         return ()
     records = {key: stored[_REVISION_BYTES:] for key, stored in state.stored_after(_SHARED)}

@@ -116,7 +116,7 @@ async def _reach_one_primary(world: MistakesWorld) -> Cluster:
 
 def _follows(cluster: Cluster, primary: Cluster) -> bool:
     """Return whether a cluster's status shows that it replicates from a primary."""
-    return cluster.upstream is primary and not cluster.running_node()._replication.receiver.progress.trouble
+    return cluster.upstream is primary and not cluster.running_node().consensus.replication.receiver.progress.trouble
 
 
 def _find_obstacle(cluster: Cluster, primary: Cluster) -> str:
@@ -124,7 +124,7 @@ def _find_obstacle(cluster: Cluster, primary: Cluster) -> str:
         return "" if cluster.is_primary else "it is not a primary"
     if cluster.upstream is not primary or not primary.replicates:
         return f"it does not follow {primary}"
-    return cluster.running_node()._replication.receiver.progress.trouble or find_lag(cluster)
+    return cluster.running_node().consensus.replication.receiver.progress.trouble or find_lag(cluster)
 
 
 def _find_obstacles(world: MistakesWorld, primary: Cluster) -> dict[str, str]:
