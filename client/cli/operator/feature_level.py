@@ -12,7 +12,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.output import pairs, table
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unimplemented
 
-NEWEST_LEVEL = 6
+NEWEST_LEVEL = 7
 """The feature level of this release. A test compares it with the server's."""
 
 _PATH = "sys/feature-level"
