@@ -93,10 +93,12 @@ class Hooks:
 
 NO_HOOKS = Hooks()
 
+_HOOK_NAMES = tuple(hook.name for hook in fields(Hooks))
+
 
 def resolve_hooks(engine: Engine) -> Hooks:
     """Return the hooks that a plugin has now."""
-    declared = {hook.name: getattr(engine, hook.name) for hook in fields(Hooks) if hasattr(engine, hook.name)}
+    declared = {name: getattr(engine, name) for name in _HOOK_NAMES if hasattr(engine, name)}
     if not _are_all(declared.get("attention"), RecordCheck):  # an earlier plugin may use the name for something else
         declared.pop("attention", None)
     if not _are_all(declared.get("merge_rules"), MergeRule):
