@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from support.differential import Servers, start_servers
 from support.processes.command import Holdfast
-from support.processes.fork_server import ForkServer, extend_election_timeouts
+from support.processes.fork_server import OVERWRITE_MEMORY, ForkServer, extend_election_timeouts
 from support.processes.running import Running, reset_cluster, running_cluster, with_leases
 from support.pytest_plugins import modes
 
@@ -33,6 +33,14 @@ def _forked_nodes() -> Iterator[None]:
     with ForkServer() as server, pytest.MonkeyPatch.context() as patch:
         patch.setattr("holdfast.client.local.node._spawn", server.spawn)
         patch.setattr("holdfast.client.local.cluster._run_daemon", server.run)
+        yield
+
+
+@pytest.fixture(scope="module")
+def overwritten_memory() -> Iterator[None]:
+    """Have the nodes that a module starts overwrite their freed memory, as in production."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(OVERWRITE_MEMORY, "1")
         yield
 
 

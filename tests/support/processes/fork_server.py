@@ -34,6 +34,7 @@ from holdfast.cluster.raft.snapshot_receiver import SnapshotReceiver
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.server.config import raft_timing
 from holdfast.server.main import main
+from holdfast.server.process import memory
 
 _MESSAGE_BYTES = 1 << 20
 _READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "GLIBC_", "SSL", "OPENSSL")
@@ -44,6 +45,9 @@ FIRST = 5
 _PATIENT = "HOLDFAST_TESTS_PATIENT"
 PATIENT_ENVIRONMENT = {_PATIENT: "1"}
 """The variables that `extend_election_timeouts` sets, for a forked node that is not a LocalNode."""
+
+OVERWRITE_MEMORY = "HOLDFAST_TESTS_OVERWRITE_MEMORY"
+"""Only with this variable does a forked node overwrite its freed memory after sealing."""
 
 _PATIENCE_S = 8.0
 _SNAPSHOT_HOLD_FILE = "HOLDFAST_TESTS_SNAPSHOT_HOLD_FILE"
@@ -82,6 +86,11 @@ def _extend_audit_timeouts() -> None:
     devices: Any = importlib.import_module("holdfast.core.audit.devices")
     devices.AuditBroker = partial(AuditBroker, deadline_s=_PATIENCE_S)
     audit_options.TIMEOUT_MS_DEFAULT = int(_PATIENCE_S * 1000)
+
+
+def _overwrite_no_blocks() -> None:
+    """In a node whose memory no test reads: each seal would otherwise overwrite all freed blocks four times."""
+    memory.KEY_BLOCKS = memory.SMALL_BLOCKS = memory.LARGE_BYTES_MAX = 0
 
 
 @contextlib.contextmanager
@@ -245,6 +254,8 @@ def _main() -> None:
         if _PATIENT in os.environ:
             _extend_timeouts()
         _tolerate_slow_syncs()
+        if OVERWRITE_MEMORY not in os.environ:
+            _overwrite_no_blocks()
         if hold_file := os.environ.get(_SNAPSHOT_HOLD_FILE):
             _drop_last_chunks(Path(hold_file))
         for sys.argv[1:] in job["commands"]:

@@ -16,7 +16,7 @@ from holdfast.server.process.memory import has_lock_capability
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.rocksdb import RocksStore
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("overwritten_memory")]
 
 VALUE = "a-planted-value-" + os.urandom(8).hex()
 NAME = "a-planted-name-" + os.urandom(8).hex()
