@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 _MIRRORS = ("tests/unit", "tests/property")
 _IN_PROCESS = (*_MIRRORS, "tests/simulation", "tests/fuzz")
-_LARGE_PACKAGES = ("client", "cluster", "core", "engines", "gateways")
+_LARGE_PACKAGES = ("auth", "client", "cluster", "core", "engines", "gateways", "server")
 """The packages whose tests are selected by subpackage."""
 
 _OTHER_TESTS = {

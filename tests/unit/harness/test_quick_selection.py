@@ -11,7 +11,11 @@ from tiers.quick import ROOT, changed_files, select_tests
 @pytest.mark.parametrize(
     ("changed", "directories"),
     [
-        ("auth/jwt/deleted.py", {"unit/auth", "property/auth"}),
+        ("auth/jwt/deleted.py", {"unit/auth/jwt"}),
+        ("auth/new.py", {"unit/auth", "property/auth"}),
+        ("server/join/new.py", {"unit/server/join"}),
+        ("server/assembly/new.py", {"unit/server"}),
+        ("storage/new.py", {"unit/storage", "property/storage"}),
         ("cluster/raft/new.py", {"unit/cluster/raft", "property/cluster/raft"}),
         ("core/new.py", {"unit/core", "property/core"}),
         ("core/DESIGN.md", {"unit/project"}),
