@@ -10,6 +10,7 @@ from pathlib import Path
 from mutants.agent import MUTANTS, SHARED_OUTAGE
 from mutants.run import Copy
 from mutants.vault_comparison import SEEDS_MAX, is_found
+from support.seeds import SEEDS_VARIABLE
 
 _FILE = "tests/integration/client/agent/test_agent_over_time_against_vault.py"
 _COMPARISON = ("--no-skips", f"{_FILE}::test_unreachable_database_stops_no_other_credential")
@@ -20,7 +21,7 @@ def main() -> int:
     parser.add_argument("seed", type=int, nargs="?", default=secrets.randbelow(10**6), help="default: random")
     first = parser.parse_args().seed
     print(f"searching from SEED={first}", flush=True)
-    os.environ["HOLDFAST_AGENT_SEEDS"] = f"{first}:{first + SEEDS_MAX - 1}"
+    os.environ[SEEDS_VARIABLE] = f"{first}:{first + SEEDS_MAX - 1}"
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         copy = Copy(Path(folder), seeds=0)
         results = [is_found(copy, SHARED_OUTAGE, _COMPARISON, options=("-m", "exhaustive"))]

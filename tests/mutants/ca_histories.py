@@ -10,6 +10,7 @@ from pathlib import Path
 from mutants.authorities import MUTANTS
 from mutants.run import Copy
 from mutants.vault_comparison import SEEDS_MAX, is_found
+from support.seeds import SEEDS_VARIABLE
 
 _TESTS = ("--no-skips", "tests/integration/differential/test_ca_histories.py")
 
@@ -19,7 +20,7 @@ def main() -> int:
     parser.add_argument("seed", type=int, nargs="?", default=secrets.randbelow(10**6), help="default: random")
     first = parser.parse_args().seed
     print(f"searching from SEED={first}", flush=True)
-    os.environ["HOLDFAST_HISTORY_SEEDS"] = f"{first}:{first + SEEDS_MAX - 1}"
+    os.environ[SEEDS_VARIABLE] = f"{first}:{first + SEEDS_MAX - 1}"
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         copy = Copy(Path(folder), seeds=0)
         results = [is_found(copy, mutant, _TESTS) for mutant in MUTANTS]

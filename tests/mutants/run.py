@@ -26,6 +26,7 @@ from pathlib import Path
 
 from mutants.catalogue import MUTANTS
 from mutants.mutant import Mutant
+from support.seeds import SEEDS_VARIABLE
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENES = ("tests/simulation/test_raft_scripts.py",)
@@ -102,9 +103,10 @@ class Copy:
         self._environment = os.environ | {
             "PYTHONPATH": os.pathsep.join(paths),
             "PYTHONDONTWRITEBYTECODE": "1",
-            "HOLDFAST_SIM_SEEDS": str(seeds),
             "HOLDFAST_FIRST_FAILURE": "1",
         }
+        if seeds:
+            self._environment[SEEDS_VARIABLE] = str(seeds)
         self._environment.pop("HOLDFAST_REWRITE_SCRIPTS", None)
 
     def first_failure(self, tests: tuple[str, ...], timeout_s: int = TIMEOUT_S) -> str:
@@ -212,7 +214,7 @@ def main() -> int:
     parser.add_argument("--only", default="", help="parts of names, separated by commas")
     parser.add_argument("--each", action="store_true", help="ask the scenes and the simulation on their own, too")
     parser.add_argument("--jobs", type=int, default=2)
-    parser.add_argument("--seeds", type=int, default=12, help="of the simulation")
+    parser.add_argument("--seeds", type=int, default=0, help="of every generated test; default: as in CI")
     chosen = parser.parse_args()
     parts = [part for part in chosen.only.split(",") if part]
     mutants = [mutant for mutant in MUTANTS if not parts or any(part in mutant.name for part in parts)]

@@ -14,6 +14,7 @@ from pathlib import Path
 from mutants.catalogue import MUTANTS
 from mutants.mutant import Mutant
 from mutants.run import BASELINE_TIMEOUT_S, ROOT, Copy
+from support.seeds import SEEDS_VARIABLE
 
 NAMES = (
     "logins_without_groups_keep_memberships",
@@ -52,7 +53,7 @@ def main() -> int:
     parser.add_argument("seed", type=int, nargs="?", default=secrets.randbelow(10**6), help="default: random")
     first = parser.parse_args().seed
     print(f"searching from SEED={first}", flush=True)
-    os.environ["HOLDFAST_HISTORY_SEEDS"] = f"{first}:{first + SEEDS_MAX - 1}"
+    os.environ[SEEDS_VARIABLE] = f"{first}:{first + SEEDS_MAX - 1}"
     mutants = {mutant.name: mutant for mutant in MUTANTS}
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         copy = Copy(Path(folder), seeds=0)

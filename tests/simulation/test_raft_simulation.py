@@ -1,8 +1,8 @@
 """The Raft simulation: each seed is one run of a cluster under random faults (DESIGN.md).
 
-HOLDFAST_SIM_SEEDS="count" or "first:last" chooses other seeds. A failing seed replays exactly:
+HOLDFAST_SEEDS="count" or "first:last" chooses other seeds. A failing seed replays exactly:
 
-HOLDFAST_SIM_SEEDS=17:17 pytest tests/simulation -k seed_breaks, or make simulate SEEDS=17:17.
+HOLDFAST_SEEDS=17:17 pytest tests/simulation -k seed_breaks, or make simulate SEEDS=17:17.
 """
 
 import os
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
+from support.seeds import requested_seeds
 from support.virtual.raft_simulation import SimulationRun
 from support.virtual.sim import runs as sim_runs
 
@@ -29,7 +30,7 @@ def quiet() -> Iterator[None]:
 @pytest.mark.parametrize("part", range(PARTS))
 def test_no_seed_breaks_an_invariant(part: int) -> None:
     """These runs are too few to require every event. `make simulate` does require that."""
-    sim_runs.live(sim_runs.part_of(sim_runs.chosen(os.environ.get("HOLDFAST_SIM_SEEDS", SEEDS)), part, PARTS))
+    sim_runs.live(sim_runs.part_of(sim_runs.chosen(requested_seeds() or SEEDS), part, PARTS))
 
 
 TRACE = """

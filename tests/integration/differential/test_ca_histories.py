@@ -1,19 +1,18 @@
 """Random histories of CAs, on Holdfast and on Vault. Run more with `make compare-ca-histories`."""
 
 import http.client
-import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
 from support.ca_histories.history import History
+from support.seeds import select_seeds
 from support.servers.vault_server import vault_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", "6").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(6)
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,5 @@
 """Random histories of the AWS and GCP plugins. Run more with `make compare-cloud-histories`."""
 
-import os
 from collections.abc import Iterator
 from functools import partial
 
@@ -15,11 +14,11 @@ from support.cloud_histories.vault import Vault, start_vault
 from support.fakes.aws_cloud import aws_cloud
 from support.fakes.google_cloud import google_cloud
 from support.pytest_plugins.cheap_secrets import keys_made_before
+from support.seeds import select_seeds
 
 pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", "5").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(5)
 
 PLUGINS = ("gcp_engine", "aws_engine", "gcp_login", "aws_login", "gcp_engine")
 """The seeds take these in turn. The length is odd, so that each gets both modes."""

@@ -1,6 +1,5 @@
 """Random histories of logins, tokens and transit keys, on Holdfast and on Vault. See `make compare-histories`."""
 
-import os
 from collections import Counter
 from collections.abc import Iterator
 
@@ -17,15 +16,15 @@ from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
 from support.pytest_plugins.prerequisites import require
+from support.seeds import select_seeds
 from support.vault.vault_snapshots import raft_vault
 
 pytestmark = pytest.mark.slow
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", "3").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(3)
 """Every fourth seed uses Active Directory, which takes too long to start for CI."""
 
-TRANSIT_SEEDS = SEEDS if "HOLDFAST_HISTORY_SEEDS" in os.environ else range(1, SEEDS_PER_ROUND + 1)
+TRANSIT_SEEDS = select_seeds(SEEDS_PER_ROUND)
 
 SEEDS_PER_IMPORT = 4 * SEEDS_PER_ROUND
 

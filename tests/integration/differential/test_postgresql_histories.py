@@ -1,16 +1,14 @@
 """Random histories of database users, on Holdfast and on Vault. Run more with `make compare-postgresql`."""
 
-import os
 from collections import Counter
 
 import pytest
 from support.differential.postgresql_history import ROUTES, History
+from support.seeds import select_seeds
 from support.servers.postgres import postgres
 from support.servers.vault_server import vault_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.loopback_only, pytest.mark.requires("vault", "initdb", "pgbouncer")]
-
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", str(len(ROUTES))).rpartition(":")
 
 
 @pytest.fixture(scope="module")
@@ -22,6 +20,6 @@ def servers():
     print(f"\nsteps: {counts.most_common()}")
 
 
-@pytest.mark.parametrize("seed", range(int(_FIRST or 1), int(_LAST) + 1))
+@pytest.mark.parametrize("seed", select_seeds(len(ROUTES)))
 async def test_verdicts_match_vault_and_no_user_remains(seed, servers):
     await History(seed, *servers).run()

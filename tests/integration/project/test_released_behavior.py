@@ -10,6 +10,7 @@ from support.release_comparison.comparison import Result, compare_releases
 from support.release_comparison.installation import BUILD
 from support.release_comparison.sequences import AREAS, RequestSequence, shorten
 from support.released import LAST_RELEASE, RELEASES, source_path
+from support.seeds import requested_seeds, select_seeds
 from support.virtual.races.steps import delete, read, write
 
 from holdfast.client.upgrade import corrections
@@ -17,8 +18,6 @@ from holdfast.client.upgrade.corrections.declaration import Difference
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-REQUESTED_SEEDS = os.environ.get("HOLDFAST_COMPARE_SEEDS")
-_FIRST, _, _LAST = (REQUESTED_SEEDS or "1").rpartition(":")
 OLDER = os.environ.get("HOLDFAST_COMPARE_OLDER") or LAST_RELEASE
 NEWER = os.environ.get("HOLDFAST_COMPARE_NEWER") or BUILD
 SELECTED_AREAS = os.environ.get("HOLDFAST_COMPARE_AREAS", "").split() or AREAS
@@ -41,12 +40,12 @@ def assert_no_findings(results: list[Result], seed: int) -> None:
     assert sum(outcome.is_success for outcome in outcomes) > len(outcomes) / 3, "equal errors prove little"
 
 
-@pytest.mark.parametrize("seed", range(int(_FIRST or 1), int(_LAST) + 1))
+@pytest.mark.parametrize("seed", select_seeds(1))
 def test_every_difference_is_an_addition_or_a_declared_correction(seed: int) -> None:
     assert set(SELECTED_AREAS) <= set(AREAS), f"the areas are: {' '.join(AREAS)}"
     declared = declared_differences(OLDER, NEWER)
     with compare_releases(OLDER, NEWER) as comparison:
-        results = comparison.run(seed, declared, SELECTED_AREAS, list if REQUESTED_SEEDS else shorten)
+        results = comparison.run(seed, declared, SELECTED_AREAS, list if requested_seeds() else shorten)
     assert_no_findings(results, seed)
 
 

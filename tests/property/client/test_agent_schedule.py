@@ -3,17 +3,16 @@
 import heapq
 import itertools
 import math
-import os
 import random
 from dataclasses import dataclass, field, replace
 
 import pytest
+from support.seeds import select_seeds
 
 from holdfast.client.agent.schedule import Backoff, Graph, Request, State, Value
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_AGENT_SEEDS", "30").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(30)
 
 FAULTS = {
     "unreachable": (0.1, Unavailable("refused")),

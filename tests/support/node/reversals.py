@@ -1,14 +1,13 @@
 """Shared by the generated tests that produce an output, change something, and reverse it (`make reversals`)."""
 
-import os
 from typing import Any
 
 from support.node.core_node import CoreNode
+from support.seeds import select_seeds
 
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_REVERSAL_SEEDS", "12").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(12)
 
 
 async def attempt(node: CoreNode, operation: str, path: str, **data: Any) -> dict[str, Any] | None:

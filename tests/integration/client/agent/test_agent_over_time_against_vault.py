@@ -1,19 +1,18 @@
 """Generated configurations with one broken input, under both agents and `holdfast run`: `make compare-agents`."""
 
 import itertools
-import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from support.processes.running import running_cluster
+from support.seeds import select_seeds
 from support.servers.postgres import postgres
 from support.vault.agent_comparison import FAULTS, Trial, generate
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_AGENT_SEEDS", "1").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(1)
 
 
 @pytest.mark.timeout(600)

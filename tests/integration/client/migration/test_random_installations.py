@@ -23,6 +23,7 @@ from support.installations.traffic import Results, Sent
 from support.models.rollback_model import Credential, Model, set_up
 from support.processes.command import Holdfast, holdfastd, run_cli
 from support.processes.running import Running, configured, running_cluster
+from support.seeds import select_seeds
 from support.servers.postgres import postgres
 from support.vault.rollbacks import SavedCluster
 from support.vault.vault_snapshots import Api, RaftVault
@@ -32,8 +33,7 @@ from holdfast.server.rollback.report import Report
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault", "initdb")]
 
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_MIGRATION_SEEDS", "1").rpartition(":")
-SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+SEEDS = select_seeds(1)
 _PAIRS = os.environ.get("HOLDFAST_MIGRATION_PAIRS", "1.21-1.21")
 PAIRS = list(map("-".join, combinations_with_replacement(VERSIONS, 2))) if _PAIRS == "all" else _PAIRS.split()
 _QUERY = re.compile(r"/lookup(-accessor)?$|/hmac/|/ocsp$")

@@ -4,16 +4,14 @@ No second cluster gets keys while a volume or a backup survives, and an acknowle
 """
 
 import asyncio
-import os
 import random
 import shutil
 from pathlib import Path
 
 import pytest
+from support.seeds import select_seeds
 from support.virtual.founding import FOUNDING_S, Site, new_site
 from support.virtual.virtual_time import virtual
-
-_FIRST, _, _LAST = os.environ.get("HOLDFAST_FOUNDING_SEEDS", "2").rpartition(":")
 
 
 async def check_nobody_founds(site: Site, cluster_id: str = "") -> None:
@@ -51,7 +49,7 @@ async def lose_minority(site: Site, rng: random.Random, first: int) -> None:
     await site.check_write_is_served()
 
 
-@pytest.mark.parametrize("seed", range(int(_FIRST or 1), int(_LAST) + 1))
+@pytest.mark.parametrize("seed", select_seeds(2))
 @virtual
 async def test_lost_volumes_never_cause_a_second_cluster(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
