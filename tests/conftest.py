@@ -14,6 +14,7 @@ import pytest
 from hypothesis import settings
 from support.pytest_plugins.cheap_secrets import hash_quickly, keys_made_before
 from support.pytest_plugins.examples import USUALLY, depend_on_the_test_alone
+from tiers.suites import SEPARATE_SUITES
 
 from holdfast.client.local import node as local_node
 from holdfast.common.network.resolver import NODE_NAMES, SERVER_NAMES
@@ -25,10 +26,11 @@ pytest_plugins = [
     "support.pytest_plugins.isolation",
     "support.pytest_plugins.modes",
     "tiers.durations",
+    "tiers.selection",
 ]
 
-# These suites start a contained machine or need large installs, and are collected only when they are named.
-collect_ignore = ["azure_clients", "pods", "programs", "systemd"]
+# These suites are collected only when they are named.
+collect_ignore = list(SEPARATE_SUITES)
 
 # Examples are deterministic, so a new failure is caused by the change under test. `make test-all` runs more examples,
 # and --hypothesis-profile=explore draws random ones.

@@ -6,22 +6,24 @@ and a busy machine. A shared fixture counts towards the files during which it ru
 
 import os
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 RECORDED = Path(__file__).with_name("durations.tsv")
-"""The durations of an earlier run. A file that it lacks counts as short."""
+"""The durations of a run of CI, and those that `make durations` added. A file that it lacks counts as short."""
 
-BUDGET_CPU_S = 2200
-"""What CI's tests may use. With the setup and collection, that fills two cores for 25 minutes."""
+BUDGET_CPU_S = 5650
+"""The limit for the sum of the recorded CPU times. That fills two cores for 47 minutes."""
 
 LONG_S = 10
 """Files with less wall time keep their order."""
 
 _PROPERTY = "file_cpu_s"
+_DESELECTED = "deselected_files"
 
 
 @dataclass
@@ -86,7 +88,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if path := config.getoption("--record-durations"):
-        config.pluginmanager.register(_Meter())
+        config.pluginmanager.register(_Meter(config))
         if not hasattr(config, "workerinput"):
             config.pluginmanager.register(_Recorder(path))
 
@@ -102,22 +104,31 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 class _Meter:
     """In a process that runs tests: attaches the CPU time of each file to the report of its last test."""
 
-    def __init__(self) -> None:
+    def __init__(self, config: pytest.Config) -> None:
         self._total_s = 0.0
+        self._ends_file = False
+        self._deselected: set[str] = set()
+        getattr(config, "workeroutput", {})[_DESELECTED] = self._deselected
+
+    def pytest_deselected(self, items: Sequence[pytest.Item]) -> None:
+        self._deselected.update(_file(item.nodeid) for item in items)
 
     def pytest_collection_finish(self) -> None:
         self._total_s = process_tree_cpu_s()
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
-        try:
-            return (yield)
-        finally:
-            if nextitem is None or nextitem.path != item.path:
-                total_s = process_tree_cpu_s()
-                # The total shrinks when a process is orphaned.
-                item.user_properties.append((_PROPERTY, max(0.0, total_s - self._total_s)))
-                self._total_s = total_s
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
+        self._ends_file = nextitem is None or nextitem.path != item.path
+        return (yield)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """A `loopback_only` test runs in a child process, so only its reports pass through this one."""
+        if self._ends_file and report.when == "teardown":
+            total_s = process_tree_cpu_s()
+            # The total shrinks when a process is orphaned.
+            report.user_properties.append((_PROPERTY, max(0.0, total_s - self._total_s)))
+            self._total_s = total_s
 
 
 class _Recorder:
@@ -126,6 +137,18 @@ class _Recorder:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._durations: dict[str, Duration] = defaultdict(Duration)
+
+    def pytest_deselected(self, items: Sequence[pytest.Item]) -> None:
+        self._add_rows(_file(item.nodeid) for item in items)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_testnodedown(self, node: Any) -> None:
+        self._add_rows(getattr(node, "workeroutput", {}).get(_DESELECTED, ()))
+
+    def _add_rows(self, files: Iterable[str]) -> None:
+        """A file of which no test runs gets a row too, so that it does not look new."""
+        for file in files:
+            self._durations.setdefault(file, Duration())
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         duration = self._durations[_file(report.nodeid)]

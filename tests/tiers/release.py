@@ -14,14 +14,11 @@ from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tiers.release_parts import PARTS
+from tiers.release_parts import PARTS, SIZE_VARIABLES
 
 ROOT = Path(__file__).resolve().parents[2]
 
 _DIRTY = "-dirty"
-
-SIZE_VARIABLES = ("SEEDS", "PAIRS", "RACE_S", "LIVES", "CASES", "MINUTES", "ONLY")
-"""The Makefile's variables that can shorten a part."""
 
 
 @dataclass(frozen=True)

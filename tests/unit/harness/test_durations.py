@@ -5,8 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from support.pytest_plugins.prerequisites import ROOT
-from tiers.durations import Duration, order_files, read_durations
+from tiers.durations import Duration, order_files, read_durations, write_durations
+from tiers.record import record
 
 BUSY_CHILDREN = """
 import subprocess, sys
@@ -29,6 +31,41 @@ def test_cpu_time_of_running_and_reaped_children_counts_towards_their_file(tmp_p
     durations = read_durations(tmp_path / "out")
     assert durations["test_busy.py"].cpu_s >= 0.5 > durations["test_idle.py"].cpu_s
     assert durations["test_busy.py"].wall_s >= 0.5
+
+
+def record_in(root: Path, *named: str) -> tuple[int, dict[str, Duration]]:
+    (root / "pytest.ini").write_text("[pytest]\nmarkers = exhaustive\n")
+    return record(named, root, root / "table"), read_durations(root / "table")
+
+
+@pytest.fixture
+def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A checkout whose table has one current row and one of a deleted file."""
+    monkeypatch.setenv("PYTHONPATH", str(ROOT / "tests"))
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("PYTEST_PLUGINS", "tiers.durations,support.pytest_plugins.prerequisites")
+    (tmp_path / "tests/unit").mkdir(parents=True)
+    (tmp_path / "tests/unit/test_old.py").write_text("def test_not_repeated(): assert False")
+    write_durations(
+        tmp_path / "table", {"tests/unit/test_old.py": Duration(7, 9), "tests/unit/test_gone.py": Duration()}
+    )
+    return tmp_path
+
+
+def test_recording_adds_new_files_and_removes_deleted_ones(checkout: Path) -> None:
+    (checkout / "tests/unit/test_new.py").write_text("import time\ndef test_wait(): time.sleep(0.1)")
+    (checkout / "tests/unit/test_rare.py").write_text("import pytest\n@pytest.mark.exhaustive\ndef test_rare(): pass")
+    status, durations = record_in(checkout)
+    assert status == 0
+    assert durations.pop("tests/unit/test_new.py").wall_s >= 0.1
+    assert durations == {"tests/unit/test_old.py": Duration(7, 9), "tests/unit/test_rare.py": Duration()}
+
+
+def test_skipped_test_is_not_recorded_as_cheap(checkout: Path) -> None:
+    (checkout / "tests/unit/test_new.py").write_text("import pytest\ndef test_skip(): pytest.skip()")
+    status, durations = record_in(checkout)
+    assert status != 0
+    assert "tests/unit/test_new.py" not in durations
 
 
 def test_longest_files_start_first_within_their_suite() -> None:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from support.inputs.git_repository import commit_all
-from tiers.release import ROOT, SIZE_VARIABLES, ReleaseCheck
-from tiers.release_parts import PARTS
+from tiers.release import ROOT, ReleaseCheck
+from tiers.release_parts import GENERATED, PARTS, SIZE_VARIABLES
 
 EXAMPLE = {"first": "echo output; test -e test-reports/repaired", "second": "true"}
 
@@ -67,7 +67,8 @@ def test_shortened_run_does_not_count(
 
 @pytest.mark.parametrize("name", PARTS)
 def test_part_names_an_existing_target_and_directories(name: str) -> None:
-    assert f"\n{PARTS[name].split()[1]}: " in (ROOT / "Makefile").read_text()
+    target = PARTS[name].split()[1]
+    assert target in GENERATED or f"\n{target}: " in (ROOT / "Makefile").read_text()
     assert all((ROOT / path).exists() for path in re.findall(r"tests/[\w/.]*", PARTS[name]))
 
 

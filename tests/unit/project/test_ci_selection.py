@@ -55,6 +55,7 @@ def test_ci_runs_every_suite_without_its_exhaustive_tests() -> None:
     make = [require("make"), "--dry-run", "--old-file=dev", "test", "SLOW=1"]
     command = subprocess.check_output(make, cwd=ROOT, env={}, text=True)
     assert f'-m "{MARKERS}"' in command
+    assert "--tier" not in command
     suites = {file.relative_to(ROOT).parts[1] for file in tracked("tests/*/test_*.py")}
     assert set(re.findall(r"tests/(\w+)", command)) == suites - {"azure_clients", "pods", "programs", "systemd"}, (
         "the release check runs these"

@@ -1,0 +1,59 @@
+"""The recorded durations are complete and within their budgets, and `make test` covers what it promises."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support.checkout import tracked
+from tiers.durations import BUDGET_CPU_S, RECORDED, read_durations
+from tiers.quick import select_tests
+from tiers.selection import REQUIRED, SHORT_BUDGET_CPU_S, compute_short_cpu_s, select_short_files
+from tiers.suites import ROOT, find_test_files
+
+DURATIONS = read_durations(RECORDED)
+
+
+def test_every_test_file_has_a_recorded_duration() -> None:
+    assert not find_test_files() - DURATIONS.keys(), "run `make durations`"
+
+
+def test_every_recorded_file_exists() -> None:
+    assert not DURATIONS.keys() - find_test_files(), (
+        "rename the row in tests/tiers/durations.tsv, or run `make durations`"
+    )
+
+
+def test_recorded_cpu_time_is_within_the_budget_of_ci() -> None:
+    total_s = sum(duration.cpu_s for duration in DURATIONS.values())
+    assert total_s <= BUDGET_CPU_S, "make a test cheaper, or mark it `exhaustive`; then run `make durations FILES=…`"
+
+
+def test_recorded_cpu_time_of_the_short_tier_is_within_its_budget() -> None:
+    assert round(compute_short_cpu_s(select_short_files(DURATIONS), DURATIONS), 1) <= SHORT_BUDGET_CPU_S
+
+
+@pytest.fixture(scope="module")
+def short_tests() -> set[str]:
+    """The functions that `make test` collects."""
+    command = [sys.executable, "-P", "-m", "pytest", "--collect-only", "-q", "-m", "not exhaustive", "--tier=short"]
+    collection = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert collection.returncode == 0, collection.stdout + collection.stderr
+    return {line.partition("[")[0] for line in collection.stdout.splitlines() if line.startswith("tests/")}
+
+
+@pytest.mark.slow
+def test_short_tier_tests_every_package(short_tests: set[str]) -> None:
+    files = {test.partition("::")[0] for test in short_tests}
+    packages = [file.relative_to(ROOT) for file in tracked("*/__init__.py", ":!tests", ":!src")]
+    assert packages
+    assert not [package for package in packages if files.isdisjoint(select_tests(package))]
+    directories = {Path(file).parent for file in find_test_files() if file.startswith("tests/unit/")}
+    assert not directories - {Path(file).parent for file in files}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("event", ["leader kill", "seal on quorum loss", "DR promotion"])
+def test_short_tier_takes_real_nodes_through(short_tests: set[str], event: str) -> None:
+    assert REQUIRED[event].startswith("tests/integration/")
+    assert REQUIRED[event] in short_tests
