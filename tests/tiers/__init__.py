@@ -1,1 +1,1 @@
-"""The test tiers: what `make quick`, CI and `make release-check` run, and what they cost."""
+"""The test tiers: what `make quick`, `make test`, CI and `make release-check` run, and what they cost."""

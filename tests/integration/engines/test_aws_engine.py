@@ -20,7 +20,7 @@ from holdfast.engines.aws import client as cloud
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
-pytestmark = pytest.mark.slow  # `make test` covers the commands in test_aws_gcp_ldap_rabbitmq_clients.py
+pytestmark = pytest.mark.slow  # test_aws_gcp_ldap_rabbitmq_clients.py covers the commands
 
 ROLE_ARN = "arn:aws:iam::123456789012:role/deploy"
 
