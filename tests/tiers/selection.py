@@ -1,7 +1,7 @@
 """A pytest plugin that divides CI's tests between `make test` (`--tier=short`) and `make test-long` (`--tier=long`).
 
 The short tier has the `REQUIRED` tests, the cheapest file of each directory of unit tests, and then the cheapest other
-files that fit into its budget. A file without a recorded duration is always in it, and a `slow` test only if required.
+files that fit into its budget. A file without a recorded duration is always in it, and a `slow` test is not.
 """
 
 import sys
@@ -12,23 +12,27 @@ import pytest
 
 from tiers.durations import RECORDED, Duration, read_durations
 
-SHORT_BUDGET_CPU_S = 480
+SHORT_BUDGET_CPU_S = 450
 """The recorded CPU time of the short tier's files. Collection and shared fixtures get the rest of 600 s."""
 
 SHORT_WALL_S_MAX = 8
 """A file that takes longer occupies a worker, even if it only waits."""
 
-REQUIRED = {
-    "leader kill": "tests/integration/cluster/raft/test_node_kill_under_load.py::test_repeated_leader_kills_under_load",
-    "seal on quorum loss": "tests/integration/cluster/seal/test_seal_on_quorum_loss.py"
-    "::test_isolated_leader_seals_and_full_partition_seals_every_node",
-    "DR promotion": "tests/integration/cluster/replication/test_replication.py"
-    "::test_documented_failover_promotes_secondary_and_old_primary_rejoins",
-    "proto": "tests/unit/project/test_project_rules.py",
-}
-"""The functions and files that are in the short tier at any cost. The budget is charged for their whole files."""
+REQUIRED = (
+    "tests/integration/cluster/raft/test_node_kill_under_load.py",
+    "tests/integration/cluster/replication/test_replication.py",
+    (
+        "tests/integration/cluster/seal/test_seal_on_quorum_loss.py"
+        "::test_isolated_leader_seals_and_full_partition_seals_every_node"
+    ),
+    "tests/unit/project/test_project_rules.py",  # the tests of proto/
+)
+"""The files and functions that are in the short tier at any cost. The budget is charged for whole files.
 
-_REQUIRED_FILES = {test.partition("::")[0] for test in REQUIRED.values()}
+Name the file if its tests share a cluster, because the long tier would run the others without their predecessor.
+"""
+
+_REQUIRED_FILES = {test.partition("::")[0] for test in REQUIRED}
 
 _BROWSER_TESTS = "tests/ui/"
 """These only look cheap: the first file pays for the browser and its cluster."""
@@ -78,9 +82,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _is_short(item: pytest.Item, long_files: set[str]) -> bool:
     file = item.nodeid.partition("::")[0]
-    if item.nodeid.partition("[")[0] in REQUIRED.values():
+    if item.nodeid.partition("[")[0] in REQUIRED:
         return True
-    return (file not in long_files or file in REQUIRED.values()) and not item.get_closest_marker("slow")
+    return (file not in long_files or file in REQUIRED) and not item.get_closest_marker("slow")
 
 
 def _deselect(config: pytest.Config, items: list[pytest.Item], omitted: set[pytest.Item]) -> None:
@@ -103,7 +107,7 @@ class _ShortTier:
         self._config = config
         self._durations = durations
         named = {(config.invocation_params.dir / argument.partition("::")[0]).resolve() for argument in config.args}
-        paths = {file: config.rootpath / file for file in long_files - set(REQUIRED.values())}
+        paths = {file: config.rootpath / file for file in long_files - set(REQUIRED)}
         self._omitted = {file for file, path in paths.items() if not named.isdisjoint(path.parents)}
         self._omitted -= {file for file, path in paths.items() if path in named}
         self._ignored = {paths[file] for file in self._omitted - _REQUIRED_FILES}

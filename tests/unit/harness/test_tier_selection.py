@@ -11,7 +11,7 @@ from tiers.durations import Duration, write_durations
 from tiers.selection import REQUIRED, select_short_files
 from tiers.suites import ROOT
 
-KILL_FILE, _, KILL_TEST = REQUIRED["leader kill"].partition("::")
+REQUIRED_FILE, REQUIRED_TEST = next(test for test in REQUIRED if "::" in test).split("::")
 
 
 def test_budget_takes_the_cheapest_files_and_one_of_each_unit_directory() -> None:
@@ -23,7 +23,7 @@ def test_budget_takes_the_cheapest_files_and_one_of_each_unit_directory() -> Non
         "tests/property/over_budget.py": Duration(2, 2),
         "tests/property/waiting.py": Duration(0.1, 60),
         "tests/ui/browser.py": Duration(0.1, 1),
-        KILL_FILE: Duration(5, 5),
+        REQUIRED_FILE: Duration(5, 5),
     }
     selected = select_short_files(durations, budget_s=17)
     assert {Path(file).stem for file in selected} == {"exhaustive", "costly", "cheap"}
@@ -35,13 +35,17 @@ def checkout(tmp_path: Path) -> Path:
         "tests/test_cheap.py": "import pytest\ndef test_cheap(): pass\n@pytest.mark.slow\ndef test_slow(): pass",
         "tests/test_costly.py": "def test_costly(): pass",
         "tests/test_new.py": "def test_new(): pass",
-        KILL_FILE: f"def {KILL_TEST}(): pass\ndef test_neighbor(): pass",
+        REQUIRED_FILE: f"def {REQUIRED_TEST}(): pass\ndef test_neighbor(): pass",
         "pytest.ini": "[pytest]\nmarkers = slow",
     }
     for file, source in sources.items():
         (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / file).write_text(source)
-    costs = {"tests/test_cheap.py": Duration(1, 1), "tests/test_costly.py": Duration(900, 1), KILL_FILE: Duration(9, 9)}
+    costs = {
+        "tests/test_cheap.py": Duration(1, 1),
+        "tests/test_costly.py": Duration(900, 1),
+        REQUIRED_FILE: Duration(9, 9),
+    }
     write_durations(tmp_path / "table", costs)
     return tmp_path
 
@@ -56,7 +60,7 @@ def run_tier(checkout: Path, tier: str, path: str = "tests") -> tuple[set[str], 
 
 def test_short_tier_runs_cheap_new_and_required_tests_and_names_the_rest(checkout: Path) -> None:
     passed, output = run_tier(checkout, "short")
-    assert passed == {"test_cheap", "test_new", KILL_TEST}
+    assert passed == {"test_cheap", "test_new", REQUIRED_TEST}
     assert re.search(r"3 passed.*2 long files \(909 s.*`make test-long`", output, re.DOTALL)
 
 

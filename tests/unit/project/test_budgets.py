@@ -8,7 +8,7 @@ import pytest
 from support.checkout import tracked
 from tiers.durations import BUDGET_CPU_S, RECORDED, read_durations
 from tiers.quick import select_tests
-from tiers.selection import REQUIRED, SHORT_BUDGET_CPU_S, compute_short_cpu_s, select_short_files
+from tiers.selection import SHORT_BUDGET_CPU_S, compute_short_cpu_s, select_short_files
 from tiers.suites import ROOT, find_test_files
 
 DURATIONS = read_durations(RECORDED)
@@ -53,7 +53,14 @@ def test_short_tier_tests_every_package(short_tests: set[str]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("event", ["leader kill", "seal on quorum loss", "DR promotion"])
-def test_short_tier_takes_real_nodes_through(short_tests: set[str], event: str) -> None:
-    assert REQUIRED[event].startswith("tests/integration/")
-    assert REQUIRED[event] in short_tests
+@pytest.mark.parametrize(
+    "test",
+    [
+        "raft/test_node_kill_under_load.py::test_repeated_leader_kills_under_load",
+        "seal/test_seal_on_quorum_loss.py::test_isolated_leader_seals_and_full_partition_seals_every_node",
+        "replication/test_replication.py::test_documented_failover_promotes_secondary_and_old_primary_rejoins",
+    ],
+    ids=["leader kill", "seal on quorum loss", "DR promotion"],
+)
+def test_short_tier_takes_real_nodes_through(short_tests: set[str], test: str) -> None:
+    assert f"tests/integration/cluster/{test}" in short_tests
