@@ -1,6 +1,7 @@
-"""`SimulatedNode` for release 0.7.0, whose node takes no host. Import it only through `releases.py`.
+"""`SimulatedNode` for releases 0.6.0 and 0.7.0, whose nodes take no host.
 
-Once the last release has `server/assembly`, a copy of `simulated_node.py` can replace this module.
+Do not import this module: `releases.py` copies it into a release's package, so `holdfast` here means that release.
+A release that has `server/assembly` can use a copy of `simulated_node.py` instead.
 """
 
 import asyncio
@@ -9,13 +10,14 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
-import holdfast_released
-from holdfast_released.gateways.common.snapshots import SnapshotStreams
-from holdfast_released.server import node, plugins
-from holdfast_released.server.audit_settings import OwnPaths
-from holdfast_released.server.telemetry.metrics import Metrics
-from holdfast_released.server.workers.supervisor import Supervisor
 from support.virtual.replication_sim.simulated_node import Unused, create_endpoint, pass_probes
+
+import holdfast
+from holdfast.gateways.common.snapshots import SnapshotStreams
+from holdfast.server import node, plugins
+from holdfast.server.audit_settings import OwnPaths
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.workers.supervisor import Supervisor
 
 node.overwrite_freed_memory_soon = lambda: None
 
@@ -47,9 +49,9 @@ class ReleasedNode(node.Node):
             replication=self._replication,
         )
         self.keys = SimpleNamespace(sealing=self._sealing)
-        self.leader = SimpleNamespace(snapshots=self._snapshots, upkeep=self._upkeep)
+        self.leader = SimpleNamespace(snapshots=self._snapshot_parts, upkeep=self._upkeep)
         self.requests = SimpleNamespace(core=self._core, handle=self._handle, watches=self._watches)
-        self.health = SimpleNamespace(node=self._node_health)
+        self.health = SimpleNamespace(node=SimpleNamespace(monitor=self._service, report=self._health))
 
     async def discard(self) -> None:
         await self._stop_parts()
@@ -61,7 +63,7 @@ class ReleasedNode(node.Node):
         self._home = self._cluster.home
 
     def _connect_peers(self) -> None:
-        self._metrics = Metrics(version=holdfast_released.__version__)
+        self._metrics = Metrics(version=holdfast.__version__)
         self._interceptor = SimpleNamespace(in_flight=0)
         self._certificates = Unused()
         self._peer_certificate = None
@@ -77,12 +79,17 @@ class ReleasedNode(node.Node):
         self._grpc_health = SimpleNamespace(refresh=lambda: None, start=lambda: asyncio.sleep(0))
         self._ports = SimpleNamespace(start=lambda: asyncio.sleep(0))
         self._metrics_server = None
+        self._snapshot_parts = self._snapshots
+        if hasattr(self, "_restorer"):  # 0.6.0's node holds the parts itself
+            self._snapshot_parts = SimpleNamespace(
+                maker=self._snapshots, distribution=self._distribution, restorer=self._restorer
+            )
         self.snapshots = SnapshotStreams(
             self._config.node_id,
             handle=self._handle,
             allowed=self._core.allowed,
-            maker=self._snapshots.maker,
-            distribution=self._snapshots.distribution,
+            maker=self._snapshot_parts.maker,
+            distribution=self._snapshot_parts.distribution,
         )
 
     def _on_fatal(self, error: Exception) -> None:

@@ -1,4 +1,4 @@
-"""Runs simulated nodes on the last release's code, which is imported beside the current code under another name.
+"""Runs simulated nodes on a release's code, which is imported beside the current code under another name.
 
 Both share `holdfast.proto`, so an error crosses the simulated network as it would a real one.
 """
@@ -24,7 +24,6 @@ from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.ldap import LdapEngine
 
-_PACKAGE = "holdfast_released"
 _MOVED = {
     cluster.__name__: "holdfast.simulated_cluster",
     "holdfast.server.audit.settings": "holdfast.server.audit_settings",
@@ -35,34 +34,37 @@ _REFERENCE = re.compile(r"""(from |import_module\(f?"|files\(")holdfast\b(?!\.pr
 
 
 @cache
-def _install_package() -> None:
+def _install_package(release: str) -> str:
+    """Make a release importable under a name of its own, with a simulated cluster, and return that name."""
+    package = f"holdfast_{release.replace('.', '_')}"
     directory = Path(tempfile.mkdtemp(prefix="holdfast-renamed-"))
     atexit.register(shutil.rmtree, directory)
     shutil.copytree(
-        source_path(LAST_RELEASE) / "holdfast",
-        directory / _PACKAGE,
+        source_path(release) / "holdfast",
+        directory / package,
         ignore=shutil.ignore_patterns("chaos", "benchmarks", "proto", "__pycache__"),
     )
-    shutil.copy(Path(cluster.__file__), directory / _PACKAGE / "simulated_cluster.py")
+    shutil.copy(Path(cluster.__file__), directory / package / "simulated_cluster.py")
+    shutil.copy(Path(__file__).with_name("released_node.py"), directory / package)
     for file in directory.rglob("*.py"):
-        text = _REFERENCE.sub(rf"\1{_PACKAGE}", file.read_text())
-        file.write_text(text.replace("\nimport holdfast\n", f"\nimport {_PACKAGE} as holdfast\n"))
+        text = _REFERENCE.sub(rf"\1{package}", file.read_text())
+        file.write_text(text.replace("\nimport holdfast\n", f"\nimport {package} as holdfast\n"))
     sys.path.append(str(directory))
-    driver = importlib.import_module("support.virtual.credentials_sim.released_node")
-    importlib.import_module(f"{_PACKAGE}.simulated_cluster").SimulatedNode = driver.ReleasedNode
+    driver = importlib.import_module(f"{package}.released_node")
+    importlib.import_module(f"{package}.simulated_cluster").SimulatedNode = driver.ReleasedNode
+    return package
 
 
 def current(code: Any) -> Any:
     return code
 
 
-def released(code: Any) -> Any:
-    """Return the last release's version of a module or class."""
-    _install_package()
+def released(code: Any, release: str = LAST_RELEASE) -> Any:
+    """Return a release's version of a module or class."""
     if not isinstance(code, ModuleType):
-        return getattr(released(sys.modules[code.__module__]), code.__name__)
+        return getattr(released(sys.modules[code.__module__], release), code.__name__)
     name = _MOVED.get(code.__name__, code.__name__).removeprefix("holdfast")
-    return importlib.import_module(_PACKAGE + name)
+    return importlib.import_module(_install_package(release) + name)
 
 
 def install(node: Cluster, version: Any) -> None:
