@@ -62,7 +62,9 @@ def test_recording_adds_new_files_and_removes_deleted_ones(checkout: Path) -> No
 
 
 def test_skipped_test_is_not_recorded_as_cheap(checkout: Path) -> None:
-    (checkout / "tests/unit/test_new.py").write_text("import pytest\ndef test_skip(): pytest.skip()")
+    (checkout / "tests/unit/test_new.py").write_text(
+        "import pytest\n@pytest.mark.requires('absent')\ndef test_a(): pass"
+    )
     status, durations = record_in(checkout)
     assert status != 0
     assert "tests/unit/test_new.py" not in durations
