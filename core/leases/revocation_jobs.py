@@ -13,6 +13,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.leases import expiration, store
+from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.plugin import StorageView
 from holdfast.proto.errors import Overloaded
@@ -45,6 +46,14 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     force: bool = False
     tidy: bool = False
     format: int = FORMAT
+
+    def covers(self, lease: LeaseEntry) -> bool:
+        """Return whether this is a revocation by prefix that includes a lease of the same history."""
+        if self.mount or self.before is None or lease.generation >= self.before:
+            return False
+        if not self.prefix or lease.id.startswith(f"{self.prefix}/"):
+            return True
+        return lease.mount in self.mounts and lease.was_issued_under(self.mounts[lease.mount])
 
     def __repr__(self) -> str:
         return f"<Job force={self.force} tidy={self.tidy}>"
@@ -91,11 +100,12 @@ async def first(view: StorageView) -> tuple[str, Job] | None:
         name = names[0]
         async with isolated(view):
             if (record := await view.get(f"job/{name}")) is not None:
-                return name, _decode(record)
+                return name, decode(record)
     return None
 
 
-def _decode(record: bytes) -> Job:
+def decode(record: bytes) -> Job:
+    """Decode a stored job. Raises BadRecord."""
     return decode_record(record, Job, "a lease job's record")
 
 
@@ -127,7 +137,7 @@ class RunningJob:
     def __init__(self, name: str, job: Job) -> None:
         self.name = name
         self._job = job
-        self._walk = Walk(*_roots(job))
+        self._walk = Walk(*roots(job))
 
     async def run_step(self, txn: Transaction, now: datetime) -> bool:
         """Mark one page of leases, or delete the finished job. Return whether the job continues."""
@@ -162,7 +172,8 @@ class RunningJob:
         return ids
 
 
-def _roots(job: Job) -> tuple[str, ...]:
+def roots(job: Job) -> tuple[str, ...]:
+    """Return the folders of leases and of index entries in which a job searches."""
     if job.mount:
         return f"mount/{job.mount}", f"auth/{job.mount}"
     return *(f"mount/{uuid}" for uuid in job.mounts), f"entry/{job.prefix}" if job.prefix else "entry"

@@ -116,3 +116,10 @@ def put_obligation(view: StorageView, name: str, obligation: Obligation) -> None
     """Store and schedule a new obligation in the current format."""
     records.save(view, f"{FOLDER}/{name}", obligation)
     view.put(due_at(obligation.due, FOLDER, name), b"")
+
+
+def adopt_obligation(other: Obligation, serving: Obligation | None) -> Obligation | None:
+    """Return another history's obligation as the serving one must store it, or None if that already has it."""
+    if serving is not None and serving.target == other.target:
+        return None
+    return msgspec.structs.replace(other, is_adopted=True)

@@ -24,7 +24,7 @@ from holdfast.core.plugin.helpers.due_index import AGAIN_S, DELAY_S_MAX, DUE
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.obligations import FOLDER, Obligation, ObligationStore, put_obligation
+from holdfast.core.plugin.obligations import FOLDER, Obligation, ObligationStore, adopt_obligation, put_obligation
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Rejected, Sealed
@@ -196,10 +196,9 @@ async def _is_unsent(histories: Histories, path: str) -> bool:
 async def _merge_unsent(merge: Merge) -> None:
     unsent = records.decoded(Obligation, merge.changed[merge.name])
     serving = await records.find(merge.serving, merge.name, Obligation)
-    if unsent is None or (serving is not None and serving.target == unsent.target):
-        return
-    if merge.propose(Step.ADOPT, f"{unsent.description} must be removed"):
-        put_obligation(merge.serving, merge.name.removeprefix(f"{FOLDER}/"), replace(unsent, is_adopted=True))
+    adopted = None if unsent is None else adopt_obligation(unsent, serving)
+    if adopted is not None and merge.propose(Step.ADOPT, f"{adopted.description} must be removed"):
+        put_obligation(merge.serving, merge.name.removeprefix(f"{FOLDER}/"), adopted)
 
 
 UNSENT_OBLIGATIONS = MergeRule(

@@ -11,11 +11,11 @@ from uuid import UUID
 
 import msgspec
 import structlog
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.common import json_codec
-from holdfast.core.leases import revocation_jobs, store, tombstones
+from holdfast.core.leases import store, tombstones
+from holdfast.core.leases.adoption import adopt_lease
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import MOUNT_DATA, Scope
@@ -28,7 +28,7 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_search import DifferenceSearch, State
-from holdfast.core.restore.obligations import adopt_obligations, list_unmigrated
+from holdfast.core.restore.obligations import adopt_obligations, list_unmigrated, list_unrecorded
 from holdfast.core.restore.records import (
     COPIES,
     LEASES,
@@ -348,6 +348,11 @@ class Comparison:
             return
         lease = await store.load(self._replaced().view(LEASES_PREFIX), lease_id)
         assert lease is not None, "it was listed"
+        adopted = await adopt_lease(self._snapshot(), lease)
+        if adopted is None:
+            self._add(await list_unrecorded(lease, self._replaced()))
+            return
+        lease = replace(adopted, renewable=False)
         mount = MountRef(prefix=lease.mount_view, kind=Kind.SECRET, type=lease.mount_type, path=lease.mount_path)
         lease_records = self._plugins.hooks(mount).external_state.lease_records
         if self._plugins.revokes_externally(mount):
@@ -359,8 +364,6 @@ class Comparison:
         for name in lease_records(json_codec.loads(lease.private)) if lease_records else ():
             if (record := await self._replaced().get(f"{mount.prefix}/{name}")) is not None:
                 self._add({f"{lease.mount_view}/{name}": record})
-        generation = await revocation_jobs.generation(self._snapshot().view(LEASES_PREFIX))
-        lease = replace(lease, generation=generation, renewable=False, explicit=UNSET)  # the level may fall
         self._add(
             _below(LEASES_PREFIX, store.records_of(lease)) | {f"{PREFIX}/{LEASES}/{lease.ref}": lease.id.encode()}
         )

@@ -113,7 +113,7 @@ class Catalog:
             elif name == "token":
                 found += await self._of_tokens(area, scope, paths, txn)
             elif name == "lease":
-                found += self._of_leases(area, paths)
+                found += await self._of_leases(paths, txn)
             elif area == STATE_PATH:
                 found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
             elif name not in (MOUNTS_NAME, TABLE_NAME, "versions"):  # the last is the history of node versions
@@ -285,12 +285,14 @@ class Catalog:
                     break
         return plan
 
-    def _of_leases(self, area: str, paths: list[str]) -> Iterator[Change]:
-        for lease_id in (path.removeprefix("entry/") for path in paths if path.startswith("entry/")):
-            plan = partial(credentials.plan_lease, self._retained, lease_id)
-            yield self._change(f"sys/leases/{lease_id}", "lease", plan)
-        if jobs := [path for path in paths if path == "generation" or path.startswith("job/")]:
-            yield self._change("sys/leases/revoke-prefix", "system", self._records(area, jobs))
+    async def _of_leases(self, paths: list[str], txn: Transaction) -> list[Change]:
+        jobs = credentials.pending_jobs(self._retained)
+        changed = [path.removeprefix("entry/") for path in paths if path.startswith("entry/")]
+        plan = partial(credentials.plan_lease, self._retained, jobs, self._now)
+        return [
+            self._change(f"sys/leases/{lease_id}", "lease", partial(plan, lease_id))
+            for lease_id in dict.fromkeys(changed + await credentials.find_covered(self._retained, jobs, txn))
+        ]
 
     def _of_core(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
         """Group unreplicated system records into changes that can be re-applied independently.

@@ -6,20 +6,24 @@ They are written through the token and lease stores, which maintain the indexes.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import entries as lease_entries
+from holdfast.core.leases import expiration, revocation_jobs
 from holdfast.core.leases import store as leases
+from holdfast.core.leases.adoption import adopt_lease
+from holdfast.core.leases.revocation_jobs import Job
+from holdfast.core.plugin.names import paced
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import revoked_prefixes, tidy
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
 from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, Plan
 from holdfast.server.replication.unsent.retained import Retained
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -89,18 +93,61 @@ async def plan_token(
     return plan
 
 
-async def plan_lease(retained: Retained, lease_id: str, txn: Transaction) -> Plan | None:
+def pending_jobs(retained: Retained) -> list[Job]:
+    """Return the unreplicated revocations by prefix whose leases the former primary had not marked yet.
+
+    A job is never copied, because its generation means nothing at the primary. That of a disabled mount is left out:
+    re-applying the mount's removal revokes its leases, and skipping that must not.
+    """
+    records = (retained.value(path) for path in retained.entries if path.startswith(f"{leases.LEASES_PREFIX}/job/"))
+    jobs = (revocation_jobs.decode(record) for record in records if record is not None)
+    return [job for job in jobs if not (job.mount or job.tidy)]
+
+
+async def find_covered(retained: Retained, jobs: Sequence[Job], txn: Transaction) -> list[str]:
+    """Return the IDs of the primary's leases that the result of `pending_jobs` covers."""
+    view = txn.view(leases.LEASES_PREFIX)
+    found: list[str] = []
+
+    async def scan_job(job: Job) -> None:
+        walk = revocation_jobs.Walk(*revocation_jobs.roots(job))
+        while paths := await walk.page(view, expiration.PAGE):
+            async for path in paced(paths):
+                is_index = not path.startswith("entry/")
+                lease_id = await leases.read_index(view, path) if is_index else path.removeprefix("entry/")
+                lease = None if lease_id is None else await leases.load(view, lease_id)
+                if lease is not None and job.covers(lease) and not retained.since_promotion(lease.issued):
+                    found.append(lease.id)
+
+    for job in jobs:
+        await txn.unchecked(scan_job(job))
+    return found
+
+
+async def plan_lease(
+    retained: Retained, jobs: Sequence[Job], now: datetime, lease_id: str, txn: Transaction
+) -> Plan | None:
     """Plan how to re-apply an unreplicated change to a lease.
 
     If the former primary deleted the lease, it already revoked the credential in the external system, so only the
     lease's records are removed.
+
+    jobs: the result of `pending_jobs`.
     """
-    record = retained.value(f"{leases.LEASES_PREFIX}/entry/{lease_id}")
-    ours = None if record is None else lease_entries.decode(record)
-    if ours is not None and not compatibility.separates_revocation_queues(await txn.feature_level()):
-        ours = replace(ours, explicit=UNSET)  # the former primary may have had a higher level
+    path = f"{leases.LEASES_PREFIX}/entry/{lease_id}"
     present = await leases.load(txn.view(leases.LEASES_PREFIX), lease_id)
+    record = retained.value(path)
+    ours = None if record is None else lease_entries.decode(record)
+    if path not in retained.entries:  # only a job has changed it
+        ours = present
     held = lease_entries.LeaseState.HELD
+    if ours is not None:
+        if ours.state is held and (covering := [job for job in jobs if job.covers(ours)]):
+            force = any(job.force for job in covering)
+            ours = replace(ours, state=lease_entries.LeaseState.REVOKING, due=now, force=force, explicit=True)
+        ours = await adopt_lease(txn, ours)
+        if ours is None:
+            return None
     if ours == present or (ours is not None and present is not None and present.state is not held):
         return None
 

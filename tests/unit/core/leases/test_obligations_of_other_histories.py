@@ -77,6 +77,25 @@ def test_replaced_account_that_a_restore_brings_back_is_deleted_after_the_repair
     run_with_plugins(test, lambda: GcpEngine(google, one_key))
 
 
+def test_account_that_a_restore_brings_back_with_its_disabled_mount_stays() -> None:
+    google = Google()
+
+    async def test(site: Site) -> None:
+        await site.write("sys/mounts/gcp", type="gcp")
+        await site.write("gcp/config", credentials=credentials())
+        await site.write(PATH, **ROLESET)
+        snapshot = await save(site)
+        for path in (PATH, "sys/mounts/gcp"):
+            await site.cluster.request("delete", path, token=site.token)
+        await restore(site, snapshot)
+        google.can_delete = True
+        await asyncio.sleep(100)
+        assert google.created() == [(await read(site, PATH))["service_account_email"]]
+        assert "brought back the record that uses it" in str(await read(site, OBLIGATIONS))
+
+    run_with_plugins(test, lambda: GcpEngine(google, one_key))
+
+
 async def start_sites(google: Google) -> Failover:
     engine = GcpEngine(google, one_key)
     sites = await Failover.start(engine)
@@ -112,6 +131,19 @@ async def test_unsent_obligation_waits_while_the_primary_has_the_roleset() -> No
     google.can_delete = True
     await work_for(sites.paris, 1)
     assert [item["detail"] for item in await attention_items(sites.paris)] == google.created() != []
+
+
+async def test_unsent_obligation_of_a_skipped_removal_spares_the_account_of_the_primary() -> None:
+    google = Google()
+    sites = await start_sites(google)
+    await sites.london.ask("update", PATH, ROLESET)
+    await sites.promote()
+    for path in (PATH, "sys/mounts/gcp"):
+        await sites.london.ask("delete", path)
+    await sites.unsent.apply()
+    google.can_delete = True
+    await work_for(sites.paris, 2)
+    assert google.created() == [(await sites.paris.ask("read", PATH))["service_account_email"]]
 
 
 async def test_unsent_obligation_names_its_object_if_the_primary_has_disabled_the_mount() -> None:
