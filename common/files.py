@@ -6,6 +6,7 @@ Every function waits for the disk, so frequent callers use a thread.
 from __future__ import annotations
 
 import os
+import re
 import secrets
 import sys
 from collections.abc import Iterator
@@ -13,6 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from holdfast.proto.errors import FailedPrecondition
+
+_TEMPORARY_NAME = re.compile(r"\..+\.[0-9a-f]{16}")
 
 
 def replace_file(path: Path, content: bytes, *, mode: int | None = None) -> None:
@@ -46,6 +49,13 @@ def sync_directory(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def remove_temporary_files(directory: Path) -> None:
+    """Remove what killed writers have left in a directory. No writer may be running. Raises OSError."""
+    for path in directory.iterdir():
+        if _TEMPORARY_NAME.fullmatch(path.name) and path.is_file():
+            path.unlink()
 
 
 @contextmanager

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
 
+from holdfast.common.files import remove_temporary_files
 from holdfast.server.config import ConfigError
 from holdfast.storage.folder import DirectoryIdentity
 
@@ -107,6 +108,8 @@ class DataFolder:
             self._lock = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             self._held = DirectoryIdentity(self.path / "lock", self._lock)
+            with contextlib.suppress(OSError):  # they only waste space
+                remove_temporary_files(self.path)
         except BlockingIOError:
             self._release()
             raise ConfigError(f"data_dir: {self.path} is in use by another holdfastd; stop that one first") from None

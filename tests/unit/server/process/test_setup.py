@@ -4,8 +4,12 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 from support.pytest_plugins.prerequisites import require
+
+from holdfast.common.files import replace_file
+from holdfast.server.process.setup import DataFolder
 
 LOWERED = """
 import resource
@@ -41,3 +45,12 @@ def test_a_data_folder_of_another_owner_is_used_if_it_is_writable(tmp_path: Path
     script += "DataFolder(pathlib.Path(sys.argv[1])).__enter__()"
     subprocess.run([setpriv, "--bounding-set=-all", sys.executable, "-c", script, tmp_path], check=True)
     assert (tmp_path / "lock").stat().st_mode & 0o777 == 0o600
+
+
+def test_locking_the_data_directory_removes_the_files_of_killed_writers(tmp_path: Path) -> None:
+    (tmp_path / ".notes").touch()
+    with mock.patch.object(Path, "replace"), mock.patch.object(Path, "unlink"):  # killed before either
+        replace_file(tmp_path / "identity.json", b"{}")
+    assert len(list(tmp_path.iterdir())) == 2
+    with DataFolder(tmp_path):
+        assert {path.name for path in tmp_path.iterdir()} == {".notes", "lock"}
