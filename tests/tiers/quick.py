@@ -21,6 +21,9 @@ _IN_PROCESS = (*_MIRRORS, "tests/simulation", "tests/fuzz")
 _LARGE_PACKAGES = ("auth", "client", "cluster", "core", "engines", "gateways", "server")
 """The packages whose tests are selected by subpackage."""
 
+_WHOLE_NODE = ("server/assembly", "server/node.py")
+"""These connect all of the server's subpackages."""
+
 _OTHER_TESTS = {
     "*.md": "tests/unit/project/test_documents.py",
     "pyproject.toml": "tests/unit/project/test_requirements.py",
@@ -47,7 +50,7 @@ def changed_files(commit: str, root: Path = ROOT) -> list[Path]:
 def _package_tests(source: Path) -> Iterable[Path]:
     package = source.parts[0]
     directories = [ROOT / mirror / package for mirror in _MIRRORS]
-    if package not in _LARGE_PACKAGES:
+    if package not in _LARGE_PACKAGES or any(map(source.is_relative_to, _WHOLE_NODE)):
         return directories
     subpackage = source.parts[1]
     if not any((directory / subpackage).is_dir() for directory in directories):

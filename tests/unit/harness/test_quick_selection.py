@@ -14,7 +14,7 @@ from tiers.quick import ROOT, changed_files, select_tests
         ("auth/jwt/deleted.py", {"unit/auth/jwt"}),
         ("auth/new.py", {"unit/auth", "property/auth"}),
         ("server/join/new.py", {"unit/server/join"}),
-        ("server/assembly/new.py", {"unit/server"}),
+        ("server/new.py", {"unit/server"}),
         ("storage/new.py", {"unit/storage", "property/storage"}),
         ("cluster/raft/new.py", {"unit/cluster/raft", "property/cluster/raft"}),
         ("core/new.py", {"unit/core", "property/core"}),
@@ -54,3 +54,7 @@ def test_changes_include_committed_renamed_uncommitted_and_untracked_files(tmp_p
     (tmp_path / "untracked").touch()
     assert set(map(str, changed_files("HEAD", tmp_path))) == {"edited", "untracked"}
     assert set(map(str, changed_files("HEAD~", tmp_path))) == {"edited", "untracked", "old name", "new name"}
+
+
+def test_change_to_the_assembly_selects_every_subpackage_of_the_server() -> None:
+    assert select_tests(Path("server/join/new.py")) < select_tests(Path("server/assembly/new.py"))
