@@ -19,13 +19,17 @@ def describe(test: GeneratedTest) -> str:
 
 
 def plan_runs(test: GeneratedTest, environment: Mapping[str, str]) -> list[dict[str, str]]:
-    """Return the variables of each run. A command that takes one SEED runs once for each of `SEEDS=FIRST:LAST`."""
+    """Return the variables of each run. A command that takes one SEED runs once for each of the `SEEDS`."""
     variables = {name: environment.get(name) or str(default) for name, default in test.defaults.items()}
-    first, _, last = environment.get("SEEDS", "").partition(":")
-    if "SEED" not in variables or not last:
+    seeds = environment.get("SEEDS", "")
+    if not seeds or "SEEDS" in variables:
         return [variables]
+    if "SEED" not in variables:
+        print(f"SEEDS={seeds} has no effect: this test takes no seeds.", file=sys.stderr)
+        return [variables]
+    first, _, last = (seeds if ":" in seeds else f"1:{seeds}").partition(":")
     if not (first.isdigit() and last.isdigit() and int(first) <= int(last)):
-        raise SystemExit(f"SEEDS={first}:{last} selects no seed. Write the first and the last, as in SEEDS=17:19.")
+        raise SystemExit(f"SEEDS={seeds} selects no seed. Write the first and the last, as in SEEDS=17:19.")
     return [{**variables, "SEED": str(seed)} for seed in range(int(first), int(last) + 1)]
 
 

@@ -33,6 +33,7 @@ def programs(tmp_path: Path) -> Path:
         (["simulate-clocks", "SEEDS=17:17"], [r".*\|clocks\|17:17\|"]),
         (["simulate-agent", "SEEDS=3", "TEST_FLAGS=-k 'a or b'"], [r"3\|-q\|-k\|a or b\|tests/.*"]),
         (["fuzz", "CASES=50", "SEED=4"], [r".*cases\|50\|--fuzz-seed\|4\|--timeout\|610\|"]),
+        (["fuzz", "SEEDS=2"], [r".*--fuzz-seed\|1\|.*", r".*--fuzz-seed\|2\|.*"]),
         (["fuzz", "SEEDS=7:8"], [r".*--fuzz-seed\|7\|.*", r".*--fuzz-seed\|8\|.*"]),
         (["mutants", "ONLY=figure_8", "EACH=1"], [r".*--only\|figure_8\|--each\|"]),
     ],
