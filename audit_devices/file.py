@@ -26,7 +26,8 @@ import select
 import stat
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -36,6 +37,7 @@ from holdfast.audit_devices.common.discarding import DiscardingSink
 from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, first_entry_time, is_audit_log
 from holdfast.audit_devices.common.rotation_numbers import RotationNumbers
 from holdfast.common.clock import elapsed_s
+from holdfast.common.path_threads import call_for_path, run_for_path
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.helpers.sizes import size
@@ -104,7 +106,12 @@ class FileDevice:
     def log_file(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
         """Return the node's current log file, or None for standard output and for a pipe."""
         settings = _Settings(options, node_id)
-        return settings.path if settings.has_path and not _is_pipe(settings.path) else None
+        if not settings.has_path:
+            return None
+        with contextlib.suppress(TimeoutError):  # whoever uses the file reports that it does not respond
+            if call_for_path(("audit file type", settings.path), partial(_is_pipe, settings.path)):
+                return None
+        return settings.path
 
     def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None:
         """Raise FailedPrecondition if this node would reject the destination. Blocks, and changes nothing."""
@@ -129,23 +136,25 @@ class FileDevice:
         settings = _Settings(options, node_id)
         if settings.discards:
             return DiscardingSink()
+        opening = partial(self._open_sink, settings, chain)
+        sink = await run_for_path(("audit file", settings.path), opening, undo=_FileSink.release)
+        sink.start()
+        return sink
+
+    def _open_sink(self, settings: _Settings, chain: Chain) -> _FileSink:
         if settings.to_stdout:
-            sink_type: Callable[[_Settings, Chain, Destinations], _FileSink] = _StdoutSink
+            sink_type: type[_FileSink] = _StdoutSink
         else:
-            sink_type = _PipeSink if await asyncio.to_thread(_is_pipe, settings.path) else _FileSink
+            sink_type = _PipeSink if _is_pipe(settings.path) else _FileSink
         if chain.worker:
             if sink_type is not _FileSink:  # long lines from several processes would be interleaved
                 raise SingleWriter
             settings.path = settings.path.with_stem(f"{settings.path.stem}.worker-{chain.worker}")
         sink = sink_type(settings, chain, self._destinations)
-        opening = asyncio.get_running_loop().run_in_executor(None, sink.open)
         try:
-            await asyncio.shield(opening)
-        except asyncio.CancelledError:
-            # The thread keeps running. A file that it opens later must be closed, or its lock would block every retry.
-            opening.add_done_callback(sink.abandon)
-            raise
+            sink.open()
         except (OSError, FailedPrecondition) as error:
+            sink.release()
             if chain.worker:  # the device's test entry proved only that the node's own file is writable
                 raise SingleWriter from error
             raise
@@ -220,7 +229,7 @@ class _Waiting:
 
 
 class _FileSink:
-    """An open log file and its writer thread. Only that thread touches the file."""
+    """An open log file and its writer thread. Once that thread has started, no other touches the file."""
 
     def __init__(self, settings: _Settings, chain: Chain, destinations: Destinations) -> None:
         self._destinations = destinations
@@ -241,13 +250,16 @@ class _FileSink:
         self._open_file()
         if self._settings.rotate_bytes or self._settings.rotate_s:
             self._numbers.load()
+
+    def start(self) -> None:
+        """Hand the open file to the writer thread."""
         self._thread.start()
 
-    def abandon(self, opening: asyncio.Future[None]) -> None:
-        """Close a file whose opening completed after the caller was cancelled."""
-        if not opening.cancelled() and opening.exception() is None and not self._closed:
-            self._closed = True
-            self._entries.put(None)
+    def release(self) -> None:
+        """Close the file, and thereby unlock it. Blocks."""
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1
 
     async def write(self, entry: bytes) -> None:
         await self.write_all((entry,))
@@ -277,8 +289,7 @@ class _FileSink:
     def _run(self) -> None:
         try:
             self._write_queued()
-            if self._descriptor >= 0:
-                os.close(self._descriptor)
+            self.release()
         finally:
             if self._released is not None:
                 self._released.end(None)

@@ -18,6 +18,7 @@ from holdfast.audit_devices.common.delivery import BatchRejected, Sender
 from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import reload_tls_context, tls_context, write_timeout_s
 from holdfast.common import http
+from holdfast.common.path_threads import run_for_path
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.fields import parse
@@ -73,8 +74,12 @@ class HttpDevice:
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options)
-        await asyncio.to_thread(self.check_destination, options, node_id=node_id)
-        posts = await asyncio.to_thread(_Posts, settings, self._destinations)  # it reads files
+
+        def prepare() -> _Posts:
+            self.check_destination(options, node_id=node_id)
+            return _Posts(settings, self._destinations)
+
+        posts = await run_for_path(("audit http", settings.ca_file, settings.authorization_file), prepare)
         sender = Sender(posts, chain, timeout_s=settings.timeout_s, line_bytes_max=LINE_BYTES_MAX)
         return await sender.open()
 
@@ -172,10 +177,8 @@ class _Posts:
         file, before = self._settings.authorization_file, self._headers.get("Authorization")
         if file:
             try:
-                read = asyncio.get_running_loop().run_in_executor(
-                    self._thread, _authorization, file, self._destinations
-                )
-                self._headers["Authorization"] = await read
+                read = functools.partial(_authorization, file, self._destinations)
+                self._headers["Authorization"] = await run_for_path(("audit authorization", file), read)
             except FailedPrecondition:
                 return False
         return self._headers.get("Authorization") != before

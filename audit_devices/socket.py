@@ -6,13 +6,14 @@ is lost later shows as a gap in the hash chain.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
+from functools import partial
 
 from holdfast.audit_devices.common.delivery import Sender
 from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import host_and_port, write_timeout_s
 from holdfast.audit_devices.common.transports import DATAGRAM_BYTES_MAX, Datagrams, Streams
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
@@ -49,7 +50,8 @@ class SocketDevice:
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         sender = _sender(options, chain)
-        await asyncio.to_thread(self.check_destination, options, node_id=node_id)
+        check = partial(self.check_destination, options, node_id=node_id)
+        await run_for_path(("audit socket", options.get("address")), check)
         return await sender.open()
 
 

@@ -8,7 +8,6 @@ accepted it. An entry that is lost later shows as a gap in the hash chain.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
 import socket
@@ -19,6 +18,7 @@ from holdfast.audit_devices.common.delivery import Sender
 from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import host_and_port, tls_context, write_timeout_s
 from holdfast.audit_devices.common.transports import Datagrams, Streams
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
@@ -78,8 +78,12 @@ class SyslogDevice:
             self._destinations.check_address(settings.host, settings.port, "address")
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
-        await asyncio.to_thread(self.check_destination, options, node_id=node_id)
-        return await _Settings(options).sender(chain, node_id).open()
+        def prepare() -> Sender:
+            self.check_destination(options, node_id=node_id)
+            return _Settings(options).sender(chain, node_id)
+
+        sender = await run_for_path(("audit syslog", options.get("address"), options.get("ca_file")), prepare)
+        return await sender.open()
 
 
 class _Settings:

@@ -318,7 +318,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     from holdfast.common.network.resolver import NODE_NAMES
     from holdfast.server.config import outbound_proxy
     from holdfast.server.lifecycle import run
-    from holdfast.server.process.event_loop import run_loop
+    from holdfast.server.process.event_loop import run_process
     from holdfast.server.process.memory import lock_memory
     from holdfast.server.telemetry.logging import configure
 
@@ -337,7 +337,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     for warning in warnings:
         structlog.stdlib.get_logger("holdfast.server.config").warning("configuration_warning", message=warning)
     lock_memory(config.memory_lock)
-    return run_loop(run(config, config_file=file.resolve()))
+    return run_process(run(config, config_file=file.resolve()))
 
 
 def _prepare_process(*, inspectable: bool = False) -> None:

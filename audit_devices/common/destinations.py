@@ -11,8 +11,10 @@ import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from functools import partial
 from pathlib import Path
 
+from holdfast.common.path_threads import call_for_path
 from holdfast.proto.errors import FailedPrecondition
 
 STDOUT = "stdout"
@@ -24,6 +26,9 @@ _LOG_NAMES = ("*audit*", "*.log", "*.log.*", "log", "logs")
 """The entries of a shared directory that may hold audit logs. Every other name is reserved for the node."""
 
 _EVERY_NAME = ("*",)
+
+_RESOLVE_TIMEOUT_S = 1.0
+"""Below the two seconds for which a request waits for a device to open."""
 
 _Identity = tuple[int, int]
 
@@ -41,6 +46,9 @@ class Destinations:
     shared: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The directories in `protected` that may also hold audit logs, each with the patterns of the node's own entries
     whose names could be mistaken for a log's."""
+
+    _known_roots: dict[str, list[_Root]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """Where each protected path led when it last responded."""
 
     def check_stdout(self) -> None:
         """Reject standard output unless it is allowed."""
@@ -80,13 +88,28 @@ class Destinations:
             )
 
     def _roots(self) -> Iterator[_Root]:
-        """Yield the protected paths, and the targets of links in them, such as a database moved to another disk."""
+        """Yield the protected paths. One that hangs, such as a share for snapshots, must not stop every device.
+
+        It stays protected under its name, and wherever it led when it last responded.
+        """
         for name in self.protected:
-            root = _Root(_resolve(name), self.shared.get(name, _EVERY_NAME))
-            yield root
-            with contextlib.suppress(OSError), os.scandir(name) as entries:
-                links = [entry.path for entry in entries if entry.is_symlink() and root.owns(entry.name)]
-                yield from (_Root(_resolve(link), _EVERY_NAME) for link in links)
+            reserved = self.shared.get(name, _EVERY_NAME)
+            try:
+                roots = call_for_path(("protected", name), partial(_find_roots, name, reserved), _RESOLVE_TIMEOUT_S)
+            except TimeoutError:
+                roots = self._known_roots.get(name) or [_Root(Path(name).absolute(), reserved, None)]
+            self._known_roots[name] = roots
+            yield from roots
+
+
+def _find_roots(name: str, reserved: tuple[str, ...]) -> list[_Root]:
+    """Return a protected path, and the targets of links in it, such as a database moved to another disk."""
+    real = _resolve(name)
+    root = _Root(real, reserved, _identity(real))
+    targets = []
+    with contextlib.suppress(OSError), os.scandir(name) as entries:
+        targets = [_resolve(entry.path) for entry in entries if entry.is_symlink() and root.owns(entry.name)]
+    return [root, *(_Root(target, _EVERY_NAME, _identity(target)) for target in targets)]
 
 
 @dataclass(frozen=True)
@@ -95,6 +118,8 @@ class _Root:
 
     path: Path
     reserved: tuple[str, ...]
+    identity: _Identity | None
+    """A bind mount or a hard link has another name, but the same identity."""
 
     def owns(self, name: str) -> bool:
         """Return whether an entry of the directory is the node's."""
@@ -102,9 +127,8 @@ class _Root:
 
     def covers(self, real: Path) -> bool:
         """Return whether a resolved path is the root, or is in one of the node's entries."""
-        identity = _identity(self.path)  # a bind mount or a hard link has another name, but the same identity
         for part in (real, *real.parents):
-            is_root = part == self.path or (identity is not None and _identity(part) == identity)
+            is_root = part == self.path or (self.identity is not None and _identity(part) == self.identity)
             if is_root and (part == real or self.owns(real.relative_to(part).parts[0])):
                 return True
         return self._has_hard_link(real)

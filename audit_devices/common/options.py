@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import ssl
+from functools import partial
 from pathlib import Path
 
 from holdfast.common.durations import parse_seconds
+from holdfast.common.path_threads import run_for_path
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -56,6 +57,6 @@ def tls_context(ca_file: str) -> ssl.SSLContext:
 async def reload_tls_context(context: ssl.SSLContext | None, ca_file: str) -> ssl.SSLContext | None:
     """Return a context with the file's current CAs, or the given one if there is no readable file."""
     try:
-        return await asyncio.to_thread(tls_context, ca_file) if ca_file else context
+        return await run_for_path(("audit CA", ca_file), partial(tls_context, ca_file)) if ca_file else context
     except FailedPrecondition:
         return context

@@ -20,8 +20,8 @@ from __future__ import annotations
 import asyncio
 import hmac
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from functools import cached_property
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -29,6 +29,7 @@ import structlog
 
 from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.path_threads import run_for_path
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
@@ -393,7 +394,7 @@ class AuditDevices:
                 problem = describe_error(error)
             yield problem
         finally:
-            await candidate.close()
+            await _wait_for_close(candidate.close())
 
     @asynccontextmanager
     async def try_destination(self, device: Device) -> AsyncIterator[str]:
@@ -412,10 +413,13 @@ class AuditDevices:
             raise FailedPrecondition(_NO_API_CREATION)
         kind = self.types[device.type]
         if isinstance(kind, LocksFile) and (lock := kind.lock_file(device.settings, node_id=self._node_id)):
-            await asyncio.to_thread(stack.enter_context, lock)
+            key = ("audit trial", str(device.destination))
+            held = ExitStack()
+            await run_for_path(key, partial(held.enter_context, lock), undo=lambda _: held.close())
+            stack.push_async_callback(lambda: _wait_for_close(run_for_path(key, held.close)))
         else:
             sink = await kind.open(device.settings, Chain(lambda _: ""), node_id=self._node_id)
-            stack.push_async_callback(sink.close)
+            stack.push_async_callback(lambda: _wait_for_close(sink.close()))
 
     async def can_record(self, txn: Transaction) -> bool:
         """Return whether this node could audit a request. It writes a test entry to each enabled device."""
@@ -505,6 +509,13 @@ async def _close_after(last_entries: Awaitable[None], broker: AuditBroker, devic
     await last_entries
     await broker.drain(device.name)
     await device.close()
+
+
+async def _wait_for_close(closing: Awaitable[None]) -> None:
+    """Wait for the end of a test. A destination that hangs must not withhold the test's result."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(TEST_S):
+            await closing
 
 
 async def _or_audit_failed(recording: Awaitable[None]) -> None:

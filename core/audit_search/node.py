@@ -7,12 +7,14 @@ import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen
 from time import monotonic
 
 import msgspec
 
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import DRILL_DEVICE_PATH, DeclaredDevice, enabled_devices
 from holdfast.core.audit.table import Device
@@ -48,8 +50,9 @@ async def scan_in_process(job: ScanJob) -> Result:
     except OSError as error:
         raise Unavailable(f"cannot start the scanner process: {error.strerror}") from None
     try:  # shielded, so that the thread reaps a killed process
-        output, _ = await asyncio.shield(asyncio.to_thread(process.communicate, msgspec.msgpack.encode(job)))
-    except asyncio.CancelledError:
+        exchange = partial(process.communicate, msgspec.msgpack.encode(job))
+        output, _ = await asyncio.shield(run_for_path(("audit search", job.file), exchange, threads_max=SCANS_MAX))
+    except (asyncio.CancelledError, Unavailable):
         process.kill()
         raise
     if process.returncode:

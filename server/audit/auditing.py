@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 import msgspec
+import structlog
 
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
@@ -28,6 +29,11 @@ from holdfast.storage.decoding import decode_message
 from holdfast.storage.transaction import Transaction
 
 TEST_CALL = "audit-device-test"
+
+CLOSE_TIMEOUT_S = 10.0
+"""How long a shutdown waits for the devices. Each acknowledged entry has been stored by then."""
+
+log = structlog.stdlib.get_logger(__name__)
 
 
 class _Test(msgspec.Struct, frozen=True, array_like=True):
@@ -118,10 +124,14 @@ class Auditing:
         self.devices.sealed(reason)
 
     async def stop(self) -> None:
-        """Wait for pending audit events, then close the audit devices."""
-        while self._tasks:
-            await self._tasks.wait()
-        await self.devices.close()
+        """Wait for pending audit events, then close the audit devices. A device that hangs is left open."""
+        try:
+            async with asyncio.timeout(CLOSE_TIMEOUT_S):
+                while self._tasks:
+                    await self._tasks.wait()
+                await self.devices.close()
+        except TimeoutError:
+            log.warning("audit_devices_not_closed", advice="check the devices' destinations: one does not respond")
 
     def _other_members(self) -> list[str]:
         return sorted({peer.member.node_id for peer in self._consensus.status().peers} - {self._node_id})

@@ -18,6 +18,7 @@ from prometheus_client.registry import Collector
 
 from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.path_threads import call_for_path, run_for_path
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
@@ -34,6 +35,8 @@ LOOK_S = 12 * 3600.0
 POLL_S = 60.0
 """The interval between checks for replaced certificate files, in seconds. Kubernetes sends no signal for them."""
 
+_STAT_TIMEOUT_S = 1.0
+
 log = structlog.stdlib.get_logger("holdfast.server.certificate_reload")
 
 
@@ -42,6 +45,7 @@ class Certificates(Collector):
 
     def __init__(self, config: NodeConfig, *, runtime: Runtime) -> None:
         self._config = config
+        self._key = ("certificates", config.cluster.tls.cert_file)
         self._runtime = runtime
         self._followers: list[Callable[[], None]] = []
         self._expiry_s: dict[str, float] = {}
@@ -54,8 +58,10 @@ class Certificates(Collector):
 
     def reload(self) -> None:
         """Reload the certificate files. On failure, log the reason and keep the current certificates."""
-        self._versions = self._file_versions()
         try:
+            self._versions = call_for_path(
+                self._key, self._file_versions, _STAT_TIMEOUT_S
+            )  # before the loop reads them
             now = self._runtime.now()
             preflight.check_certificates(self._config, file=Path("node.yaml"), now=now)
             cluster_cas = ca_names(Path(self._config.cluster.tls.ca_file).read_bytes())
@@ -70,7 +76,7 @@ class Certificates(Collector):
 
     async def reload_if_changed(self) -> float:
         """Reload if a TLS file changed since the last attempt. Return the time until the next check."""
-        if self._file_versions() != self._versions:
+        if await run_for_path(self._key, self._file_versions) != self._versions:
             self.reload()
         return POLL_S
 

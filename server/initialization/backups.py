@@ -6,10 +6,10 @@ import asyncio
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.common.path_threads import run_for_path
 from holdfast.proto.errors import Unavailable
 from holdfast.server.config import NodeConfig
 from holdfast.server.service.reasons import Explanation
-from holdfast.server.snapshots import target_thread
 from holdfast.server.snapshots.targets import FolderTarget, Target
 
 NO_LASTING_TARGET = Explanation(
@@ -49,7 +49,8 @@ class BackupProbe:
         if target is None:
             return TargetState()
         if self._call is None or self._call.done():
-            self._call = target_thread.start_call(lambda: _inspect(target))
+            inspection = run_for_path(("snapshot target inspection", target.label), lambda: _inspect(target))
+            self._call = asyncio.ensure_future(inspection)
         try:
             return await asyncio.wait_for(asyncio.shield(self._call), timeout_s)
         except TimeoutError:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from typing import Any
 
@@ -16,6 +16,7 @@ from msgspec.structs import asdict, replace
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_codec
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.core.tokens import store as tokens
@@ -80,7 +81,7 @@ class RequestRunner:
     async def _attempt(self, declared: DeclaredRequest, history: History) -> dict[str, Any]:
         """Return the request's entry for the history."""
         try:
-            evaluated = await asyncio.to_thread(_evaluate_request, declared, history)
+            evaluated = await run_for_path("initialization files", partial(_evaluate_request, declared, history))
         except InvalidArgument as error:
             raise self._obstacle(declared, error) from None
         if evaluated is None:

@@ -12,6 +12,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.initialize import Initialization
 from holdfast.cluster.seal.recipients import Recipients
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.request import Request, Response
 from holdfast.proto import unseal_keys
 from holdfast.proto.errors import AlreadyInitialized, Conflict, FailedPrecondition, InvalidArgument, Unimplemented
@@ -101,7 +102,7 @@ class SelfInitialization:
         if not self.has_declared_seal:
             raise Obstacle(NEEDS_SEAL)
         try:
-            recipients = load_recipients(settings)
+            recipients = await run_for_path("initialization files", lambda: load_recipients(settings))
         except (InvalidArgument, Unimplemented) as error:
             raise Obstacle("initialize.pgp_keys cannot be used; see this node's log", error.message) from None
         if not is_member:

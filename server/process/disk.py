@@ -8,14 +8,16 @@ acknowledgements.
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.common.path_threads import call_for_path, run_for_path
 from holdfast.proto.errors import HoldfastError, NoSpace
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.process.setup import DataFolder
@@ -107,7 +109,8 @@ class DiskWatch:
         """Check the local disks and, on the leader, the members' reports. Raises StorageFailed if the data folder is
         gone.
         """
-        available_bytes, reserve_bytes, folder = await asyncio.to_thread(self._measure, list(self._folders()))
+        measure = partial(self._measure, list(self._folders()))
+        available_bytes, reserve_bytes, folder = await run_for_path(("data directory", self._data.path), measure)
         changed = self._room.update(available_bytes, reserve_bytes)
         low = self._room.low
         if changed:
@@ -138,12 +141,12 @@ class DiskWatch:
     def _measure(self, folders: list[Path]) -> tuple[int, int, Path]:
         """Return (free space above the reserve, reserve, folder) for the fullest disk."""
         self._data.check()
+        disks = {self._data.path: os.statvfs(self._data.path)}
+        for folder in folders:
+            with suppress(OSError):  # it hangs, fails or does not exist yet, which its audit device reports
+                disks[folder] = call_for_path(("free space", folder), partial(os.statvfs, folder))
         measurements = []
-        for folder in (self._data.path, *folders):
-            try:
-                disk = os.statvfs(folder)
-            except FileNotFoundError:
-                continue  # an audit file's folder that does not exist yet
+        for folder, disk in disks.items():
             reserve = self._reserve_bytes
             if reserve is None:
                 reserve = min(RESERVE_BYTES, int(disk.f_blocks * disk.f_frsize * RESERVE_SHARE))

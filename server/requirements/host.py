@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
 from holdfast.cluster.hsm.processes import Hsm
+from holdfast.common.path_threads import run_for_path
+from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.process import Settings, find_problem
 from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin.internal.needs import HsmKey, Library, Need, PluginFile, PythonPlugin
@@ -57,9 +60,13 @@ class Host:
                 return await asyncio.to_thread(check_library, need)
             case PythonPlugin() if need not in self._loaded:
                 return Unmet(f"the plugin {need.name} is not loaded", "add it to `plugins` in node.yaml")
-            case PluginFile(entry) if problem := await asyncio.to_thread(find_problem, self._settings, entry):
+            case PluginFile(entry) if problem := await self._check_file(entry):
                 return Unmet(f"{entry.version or 'unversioned'}: {problem}", "correct it, or deregister the plugin")
         return None
+
+    async def _check_file(self, entry: Entry) -> str:
+        directory = self._settings and self._settings.directory
+        return await run_for_path(("plugin check", directory), partial(find_problem, self._settings, entry))
 
     async def _check_keys(self, keys: Sequence[HsmKey]) -> dict[HsmKey, Unmet]:
         if self._hsm is None or not keys:

@@ -12,6 +12,7 @@ from pathlib import Path
 import structlog
 
 from holdfast.cluster.seal.providers.credentials import Credentials
+from holdfast.common.path_threads import call_for_path
 from holdfast.server.config import ConfigError
 from holdfast.server.config_file import load
 
@@ -47,7 +48,7 @@ class ProviderEntries:
         if self._file is None:
             return None
         try:
-            status = self._file.stat()
-        except OSError:
+            status = call_for_path(("configuration", self._file), self._file.stat)
+        except OSError:  # also if it hangs
             return None
         return status.st_mtime_ns, status.st_size, status.st_ino

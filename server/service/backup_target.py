@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import structlog
 
+from holdfast.common.path_threads import run_for_path
 from holdfast.proto.errors import Unavailable
 from holdfast.server.service.checks import Check, FailedCheck
-from holdfast.server.snapshots import target_thread
 from holdfast.server.snapshots.targets import Target
 
 EVERY_S = 300.0
@@ -39,7 +39,7 @@ class BackupTargetMonitor:
             return INACTIVE_S
         overdue = asyncio.get_running_loop().call_later(TIMEOUT_S, self._note, f"{self._target.label} does not respond")
         try:
-            await target_thread.start_call(self._target.check_writable)
+            await run_for_path(("snapshot target check", self._target.label), self._target.check_writable)
         except Unavailable as error:
             self._note(error.message)
             return RETRY_S

@@ -8,6 +8,7 @@ deleted.
 from __future__ import annotations
 
 import asyncio
+import functools
 import hashlib
 import os
 import shutil
@@ -29,6 +30,7 @@ from holdfast.cluster.snapshot.distribution import BYTES_PER_S
 from holdfast.cluster.snapshot.restore import read_head
 from holdfast.cluster.snapshot.save import Pacer, SnapshotMaker
 from holdfast.common.clock import is_ahead
+from holdfast.common.path_threads import run_for_path
 from holdfast.proto.errors import Corruption, Fatal, HoldfastError, NoSpace, Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata, SnapshotReader
 from holdfast.server.snapshots.s3 import S3Target
@@ -116,7 +118,7 @@ class SnapshotSchedule:
         """
         self._check_not_drill()
         cluster_id, copy_id = self._seal.status().cluster_id, self._copy_id()
-        return history_of(await self._work(lambda: self._target.stored(cluster_id)), copy_id)
+        return history_of(await self._call_target(lambda: self._target.stored(cluster_id)), copy_id)
 
     async def _own(self) -> list[Stored]:
         """Return the snapshots that this cluster wrote, newest first."""
@@ -130,7 +132,11 @@ class SnapshotSchedule:
     async def download(self, name: str, write: Callable[[bytes], None]) -> None:
         """Pass the content of a stored snapshot to `write` in parts, in a thread. Raises Unavailable."""
         self._check_not_drill()
-        await asyncio.to_thread(self._target.download, name, write)  # the worker must stay free for `stored`
+        download = functools.partial(self._target.download, name, write)
+        await run_for_path(("snapshot download", self.label), download)  # `stored` must not wait for it
+
+    async def _call_target(self, job: Callable[[], T]) -> T:
+        return await run_for_path(("snapshot target", self.label), job)
 
     async def _work(self, job: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, job)
@@ -204,7 +210,7 @@ class SnapshotSchedule:
                 raise Unavailable(f"the snapshot could not be verified: {error.message}") from error
             self._check_not_drill()  # a restore may have begun one meanwhile
             name = name_of(metadata, self._copy_id())
-            await self._work(lambda: self._target.store(partial, name, sha256))
+            await self._call_target(lambda: self._target.store(partial, name, sha256))
             size = await self._work(lambda: partial.stat().st_size)
         except OSError as error:
             raise Unavailable(f"the folder {self._folder} cannot be used: {error.strerror or error}") from error
@@ -281,7 +287,7 @@ class SnapshotSchedule:
         for one in outdated(stored, keep=settings.keep, keep_for_s=settings.keep_for_s, now_s=now_s):
             if one.name == just_saved:
                 continue
-            await self._work(lambda one=one: self._target.remove(one.name))  # type: ignore[misc]
+            await self._call_target(functools.partial(self._target.remove, one.name))
             _log.info("scheduled_snapshot_removed", name=one.name)
 
 

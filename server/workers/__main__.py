@@ -27,10 +27,10 @@ def main() -> NoReturn:
         sys.exit(1)
     gc.set_threshold(100_000)  # imports create many objects, none of them garbage
 
-    from holdfast.server.process.event_loop import run_loop
+    from holdfast.server.process.event_loop import run_process
     from holdfast.server.workers.worker import run
 
-    sys.exit(run_loop(run(link)))
+    sys.exit(run_process(run(link)))
 
 
 if __name__ == "__main__":

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 
 from msgspec.structs import replace
 
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.connection import Connection
 from holdfast.core.binary.host.process import NO_DIRECTORY, Executable, Settings
@@ -21,7 +22,7 @@ async def check_handshake(settings: Settings | None, entry: Entry) -> None:
     if settings is None:
         raise FailedPrecondition(NO_DIRECTORY)
     try:
-        executable = await asyncio.to_thread(Executable, settings, entry)
+        executable = await run_for_path(("plugins", settings.directory), partial(Executable, settings, entry))
     except OSError as error:
         raise FailedPrecondition(f"cannot load the file {entry.command} ({error.strerror}): install it again") from None
     try:

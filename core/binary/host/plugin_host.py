@@ -9,10 +9,12 @@ import time
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeVar, cast
 
 import structlog
 
+from holdfast.common.path_threads import run_for_path
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.catalog import Entry
@@ -260,7 +262,8 @@ class PluginHost:
         entry = connection.entry
         try:
             async with self._copying:
-                executable = await asyncio.to_thread(Executable, self.settings, entry)
+                load = partial(Executable, self.settings, entry)
+                executable = await run_for_path(("plugins", self.settings.directory), load)
             executable = self._executables.setdefault(entry.sha256, executable)
             await connection.start(executable)
         except (FailedPrecondition, OSError) as error:

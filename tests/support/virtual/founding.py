@@ -15,7 +15,7 @@ from support.node.self_initializing import Nodes, avoid_slow_work
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Conflict, Unavailable
 from holdfast.server.node import Node
-from holdfast.server.snapshots import schedule, target_thread
+from holdfast.server.snapshots import schedule
 
 FOUNDING_S = 25
 """Longer than an empty node needs to create its keys, if nothing stops it."""
@@ -86,10 +86,9 @@ class Site(Nodes):
 
 @asynccontextmanager
 async def new_site(folder: Path, count: int, seed: int = 0) -> AsyncIterator[Site]:
-    """Virtual time does not wait for threads, so targets are called in the loop, and no backup is saved."""
+    """Virtual time does not wait for the schedule's thread, so no backup is saved."""
     with pytest.MonkeyPatch.context() as patch:
         avoid_slow_work(patch)
-        patch.setattr(target_thread, "start_call", lambda call: asyncio.get_running_loop().run_in_executor(None, call))
         patch.setattr(schedule.SnapshotSchedule, "step", lambda _self: asyncio.sleep(0, 3600.0))
         site = Site(folder, count, seed)
         try:

@@ -45,7 +45,7 @@ def test_configuration_selects_the_proxy(
         mock.patch("holdfast.server.telemetry.logging.configure"),
         mock.patch("holdfast.server.process.memory.lock_memory"),
         mock.patch("holdfast.server.lifecycle.run", mock.Mock()),
-        mock.patch("holdfast.server.process.event_loop.run_loop", return_value=0),
+        mock.patch("holdfast.server.process.event_loop.run_process", return_value=0),
     ):
         assert CliRunner().invoke(main.cli, [*command, "--config", str(tmp_path / "node.yaml")]).exit_code == 0
         assert node_proxy() == expected

@@ -27,7 +27,6 @@ from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.process import identity
 from holdfast.server.settings.initial import REMEDIES
 from holdfast.server.settings.scopes import CLUSTER_SETTINGS, NODE_SETTINGS
-from holdfast.server.snapshots import target_thread
 from holdfast.server.snapshots.schedule import SnapshotSchedule
 
 SETTINGS = sorted({*NODE_SETTINGS, *CLUSTER_SETTINGS} - {"data_dir"})
@@ -164,7 +163,6 @@ def restart_with(keys: Sequence[str], *, from_the_start: bool = False) -> Outcom
         mock.patch.object(cluster, "SimulatedNode", create_changed),
         mock.patch.object(cluster, "_UNUSED_JOBS", {*cluster._UNUSED_JOBS} - {"API address"}),
         mock.patch.object(SnapshotSchedule, "start"),  # virtual time does not wait for threads
-        mock.patch.object(target_thread, "start_call", asyncio.to_thread),
     ):
         run_sites(scenario, 1)
     return outcomes[0]
