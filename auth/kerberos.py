@@ -186,10 +186,11 @@ class KerberosMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Remove expired entries from the replay cache."""
-        if not context.may_purge:
+        purge_time = context.purge_time
+        if purge_time is None:
             return False
         names = await view.list("used", limit=_PAGE)
-        ended = [name for name in names if int(name.partition("-")[0]) < context.now.timestamp()]
+        ended = [name for name in names if int(name.partition("-")[0]) < purge_time.timestamp()]
         for name in ended:
             view.delete(f"used/{name}")
         return len(ended) == _PAGE

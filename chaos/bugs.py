@@ -398,7 +398,7 @@ if patched.served > 200:
         "deleted objects under purge protection, and a leader whose clock is far ahead",
         (
             Patch("server/clock/agreement.py", "if own_s not in confirmed:", "if False:"),
-            Patch("server/clock/purge_hold.py", "self._hold = Hold(cause, HOLD_S)", "self._hold = None"),
+            Patch("server/clock/purge_hold.py", "self._hold = _create_hold(cause, steps)", "self._hold = None"),
         ),
     ),
     "ignore-slow-disk": KnownBug(

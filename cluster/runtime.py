@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import random  # noqa: TID251 - handed out from here
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import Fatal
@@ -41,14 +41,22 @@ class Runtime:
     """Terminates the process soon, because its state cannot be trusted."""
     on_inconsistent: Report = _ignore
     """Reports a stored record that cannot be used. The process continues."""
-    may_purge: Callable[[], bool] = field(default=lambda: True)
-    """Returns whether the time is certain enough to destroy data on a schedule. Ask after reading the time."""
+    list_unconfirmed_steps: Callable[[], Sequence[float] | None] = tuple
+    """Returns the seconds of each forward step of the time that may be wrong, or None if no time is confirmed. Ask
+    after reading the time."""
     explain_purge_hold: Callable[[], str] = str
     """Returns why purges are held and what to do, or "" if there is nothing to report."""
 
     def now(self) -> datetime:
         """Return the wall clock time in UTC."""
         return datetime.fromtimestamp(self.wall_clock(), UTC)
+
+    def confirm(self, now: datetime) -> datetime | None:
+        """Return a reading of `now` without its unconfirmed steps: the time by which data may be destroyed, if any."""
+        steps_s = self.list_unconfirmed_steps()
+        if steps_s is None or sum(steps_s) > now.timestamp():
+            return None
+        return now - timedelta(seconds=sum(steps_s))
 
     def now_ms(self) -> int:
         """Return the Unix time in milliseconds."""

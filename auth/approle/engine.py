@@ -97,11 +97,13 @@ class ApproleMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the expired secret IDs, and those of deleted roles, in one page. Returns whether more pages remain."""
-        return context.may_purge and (await tidy(view, context.now, context.attempt))[1]
+        purge_time = context.purge_time
+        return purge_time is not None and (await tidy(view, purge_time, context.attempt))[1]
 
     async def periodic_local(self, context: PeriodicContext, view: StorageView) -> bool:
         """Do the same on a performance secondary, for its local secret IDs."""
-        return context.may_purge and (await tidy_local(view, context.now, context.attempt))[1]
+        purge_time = context.purge_time
+        return purge_time is not None and (await tidy_local(view, purge_time, context.attempt))[1]
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report policies that no login can get."""

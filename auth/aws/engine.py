@@ -248,7 +248,7 @@ class AwsMethod:
         """Delete the key that a root rotation has replaced, and tidy one page of the identity access list."""
         if await ROTATION.delete_retired(context, view):
             return True
-        if not context.may_purge:
+        if context.purge_time is None:
             return False
         now = context.now.timestamp()
         mount = getattr(view, "prefix", "")  # one instance serves all mounts

@@ -83,9 +83,10 @@ def paths() -> Sequence[PathSpec]:
 async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:
     """Tidy one page of the access list, as configured. Returns the cursor of the next page, or "" at the end."""
     config = await _ACCESS_LIST.find(view) or AccessListTidy(safety_buffer=0)
-    if config.disable_periodic_tidy:
+    purge_time = context.purge_time
+    if config.disable_periodic_tidy or purge_time is None:
         return ""
-    return await instances.sweep(view, after, context.now.timestamp() - config.safety_buffer, context.attempt)
+    return await instances.sweep(view, after, purge_time.timestamp() - config.safety_buffer, context.attempt)
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:

@@ -338,9 +338,12 @@ class PeriodicWork:
             return calling_for(mount.uuid, Tenant(scope.path, mount_path), seconds)
 
         jobs = Jobs(self._workers, Tenant(scope.path, mount_path))
+        now = self._runtime.now()
+        confirmed_time = self._runtime.confirm(now)
         context = PeriodicContext(
-            now=self._runtime.now(),
-            may_purge=self._runtime.may_purge(),
+            now=now,
+            may_purge=confirmed_time == now,
+            confirmed_time=confirmed_time,
             review=partial(review.run, txn),
             random_bytes=self._runtime.random_bytes,
             options=mount.options,

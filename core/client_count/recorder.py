@@ -52,7 +52,7 @@ class ClientRecorder:
         if not self._consensus.leader_term():
             return IDLE_S
         txn = Transaction(self._consensus, self._barrier())
-        deletion = delete_obsolete(txn, now, may_purge=self._runtime.may_purge())
+        deletion = delete_obsolete(txn, self._runtime.confirm(now))
         await checked(txn, deletion, self._runtime.on_inconsistent)
         await self._commit(txn)
         return BUSY_S if txn.writes else IDLE_S

@@ -87,12 +87,12 @@ async def stored_months(txn: Transaction, settings: Settings, now: datetime) -> 
     return [month for month in settings.retained(now) if f"{settings.folder(month)}/" in folders]
 
 
-async def delete_obsolete(txn: Transaction, now: datetime, *, may_purge: bool = True) -> None:
+async def delete_obsolete(txn: Transaction, purge_time: datetime | None) -> None:
     """Delete some records of a month that has expired or was discarded. Write nothing if there is none."""
     settings = await load_settings(txn)
     for name in await all_names(txn, PREFIX):
         month, folder = int(name.partition("-")[0]), f"{PREFIX}/{name.removesuffix('/')}"
-        is_retained = not may_purge or month >= month_of(now) - settings.retention_months
+        is_retained = purge_time is None or month >= month_of(purge_time) - settings.retention_months
         if is_retained and name == f"{settings.folder(month)}/":
             continue
         txn.delete(f"{folder}/last")

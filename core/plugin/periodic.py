@@ -80,7 +80,8 @@ class PeriodicContext:
     wake_in: asks for the next step after this many seconds, if that is sooner than the period.
     attempt: runs the work on one object.
     generate: runs a function with a random result in a thread, such as key generation.
-    may_purge: False while `now` is in doubt. The task must then destroy nothing because of its age.
+    may_purge: False while `now` is in doubt. The task must then destroy nothing because of its age at `now`.
+    confirmed_time: while `now` is in doubt, an earlier time that is not, if there is one. See `purge_time`.
     review: takes the view, the folder of the task's one index of deadlines, and a function that corrects an entry and
         returns whether it did. It passes a page of entries to that function, and returns whether more work is ready.
         All entries are passed after an election, after the time has stepped back, and once a day.
@@ -100,6 +101,12 @@ class PeriodicContext:
     generate: Generate = inline
     may_purge: bool = True
     review: Review = _no_review
+    confirmed_time: datetime | None = None
+
+    @property
+    def purge_time(self) -> datetime | None:
+        """The time by which the task may destroy what has expired. None if it may destroy nothing."""
+        return self.now if self.may_purge else self.confirmed_time
 
 
 class Periodic(Protocol):

@@ -139,20 +139,21 @@ async def _may_purge(ctx: HandlerContext) -> bool:
 
 async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
     """Purge a batch of secrets whose recovery window has expired. Return whether more may remain."""
-    if not context.may_purge:
+    purge_time = context.purge_time
+    if purge_time is None:
         return False
 
     async def purge_secret(entry: str, secret_id: str) -> bool:
         path = (await view.get(entry) or b"").decode()
         secret = decode_secret(await view.get(f"meta/{path}")) if path else None
-        if secret is None or secret.id != secret_id or not secret.gone(context.now):
+        if secret is None or secret.id != secret_id or not secret.gone(purge_time):
             return False
         await remove(view, path, secret, context.now)
         context.audit(effects.PURGE, {"path": path})
         return True
 
     purged = 0
-    async for entry, secret_id in due_entries(view, PURGE, context.now):
+    async for entry, secret_id in due_entries(view, PURGE, purge_time):
         purged += bool(await context.attempt(entry, purge_secret, entry, secret_id))
         if purged == PURGE_BATCH_SIZE:
             return True

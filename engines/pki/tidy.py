@@ -179,12 +179,14 @@ async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
         started = latest.started if latest else 0
         due = 0 if is_ahead(started, context.now.timestamp()) else started + automatic.interval_s
         new_operation = _new_operation(automatic, context.now, vault_mode=context.vault_mode)
-        if not (automatic.enabled and new_operation.left) or context.now.timestamp() < due:
+        is_due = context.purge_time is not None and context.purge_time.timestamp() >= due
+        if not (automatic.enabled and new_operation.left and is_due):
             return False
         latest = new_operation
-    if latest.requested.enabled and not context.may_purge:  # only auto-tidy sets `enabled`
+    purge_time = context.purge_time if latest.requested.enabled else context.now  # only auto-tidy sets `enabled`
+    if purge_time is None:
         return False
-    changed = await _STAGES[latest.left[0]](latest, context, view)
+    changed = await _STAGES[latest.left[0]](latest, context, view, int(purge_time.timestamp()))
     if not changed.after:  # the stage is complete
         changed = msgspec.structs.replace(changed, left=changed.left[1:])
     if not changed.left:
@@ -193,8 +195,10 @@ async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
     return not changed.finished
 
 
-async def _certificates(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
-    before = int(context.now.timestamp()) - tidying.safety_s
+async def _certificates(
+    tidying: TidyOperation, context: PeriodicContext, view: StorageView, purge_s: int
+) -> TidyOperation:
+    before = purge_s - tidying.safety_s
     names = await view.list("certs", after=tidying.after, limit=PAGE)
     removed = 0
     for name in names:
@@ -208,8 +212,10 @@ async def _certificates(tidying: TidyOperation, context: PeriodicContext, view: 
     return msgspec.structs.replace(tidying, removed=tidying.removed + removed, after=after)
 
 
-async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
-    before = int(context.now.timestamp()) - tidying.safety_s
+async def _revocations(
+    tidying: TidyOperation, context: PeriodicContext, view: StorageView, purge_s: int
+) -> TidyOperation:
+    before = purge_s - tidying.safety_s
     (path,) = await walk(view, "taken", after=tidying.after, limit=1) or ("",)
     if not path:
         return msgspec.structs.replace(tidying, after="")
@@ -218,10 +224,9 @@ async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: S
     return msgspec.structs.replace(tidying, unlisted=tidying.unlisted + unlisted, after=path)
 
 
-async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
-    after, examined, removed = await accounts.tidy(
-        view, tidying.after, tidying.started, tidying.account_safety_s, context.attempt
-    )
+async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: StorageView, purge_s: int) -> TidyOperation:
+    safety_s = tidying.account_safety_s + max(0, tidying.started - purge_s)
+    after, examined, removed = await accounts.tidy(view, tidying.after, tidying.started, safety_s, context.attempt)
     return msgspec.structs.replace(
         tidying,
         after=after,
@@ -230,8 +235,8 @@ async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: Stor
     )
 
 
-async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
-    before = int(context.now.timestamp()) - tidying.requested.issuer_safety_buffer
+async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: StorageView, purge_s: int) -> TidyOperation:
+    before = purge_s - tidying.requested.issuer_safety_buffer
     for issuer_id in await issuer_endpoints.remove_expired(view, before, context):
         context.audit(effects.DELETE_ISSUER, {"issuer": issuer_id})
     return tidying

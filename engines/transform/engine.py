@@ -256,9 +256,9 @@ class TransformEngine:
                     break
             if removed:
                 return True
-        if not context.may_purge:
+        if context.purge_time is None:
             return False
-        due = await first_due(view, context.now.timestamp())
+        due = await first_due(view, context.purge_time.timestamp())
         if due is None:
             return False
         path, _, token = due

@@ -177,12 +177,13 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
     """Purge keys whose recovery window has ended. Return whether more may be due."""
-    if not context.may_purge:
+    purge_time = context.purge_time
+    if purge_time is None:
         return False
 
     async def purge_key(name: str) -> bool:
         deleted = await _find(view, name)
-        if deleted is None or deleted.purged > context.now:
+        if deleted is None or deleted.purged > purge_time:
             return False
         if await view.get(f"{store.KEYS}/{name}") is not None:
             await _postpone_purge(view, name, deleted, context.now)
@@ -192,7 +193,7 @@ async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
         return True
 
     handled = 0
-    async for _, name in due_entries(view, PURGE, context.now):
+    async for _, name in due_entries(view, PURGE, purge_time):
         handled += bool(await context.attempt(f"{store.DELETED}/{name}", purge_key, name))
         if handled == PURGES_PER_RUN:
             break

@@ -237,6 +237,13 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the leader's. See docs/operations/clock-skew.md."
           runbook: docs/operations/clock-skew.md
+      - alert: HoldfastPurgesHeld
+        expr: max by (job) (holdfast_purges_held) == 1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "The time of {{ $labels.job }} is in doubt, so purges wait. Check the clocks: a step is accepted after 24 hours."
+          runbook: docs/operations/clock-skew.md#if-a-hold-lasts
       - alert: HoldfastInDrill
         expr: max by (job) (holdfast_drill) == 1
         for: 15m

@@ -278,3 +278,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="HoldfastLeaderUnreachable"}', value: 1}
           - {labels: '{alertname="HoldfastCheckFailing"}', value: 1}
+  - name: a long hold on purges
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_purges_held{job="h"}', values: "1x400 0x20"}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5h, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing", alertname="HoldfastPurgesHeld"})'
+        eval_time: 390m
+        exp_samples:
+          - {labels: '{alertname="HoldfastPurgesHeld"}', value: 1}
+      - {expr: *firing, eval_time: 410m, exp_samples: []}

@@ -77,7 +77,7 @@ def build_base(
     clock = ClusterClock(local_runtime)
     runtime = replace(
         clock.runtime,
-        may_purge=lambda: later.consensus.clock_sync.may_purge(),
+        list_unconfirmed_steps=lambda: later.consensus.clock_sync.list_unconfirmed_steps(),
         explain_purge_hold=lambda: later.consensus.clock_sync.explain_hold(),
     )
     paths = own_paths(config, config_file)

@@ -141,9 +141,9 @@ class ClockSync(Collector):
         """Return whether this process has learned the cluster's time. Until then, it must not act as the leader."""
         return bool(self._checked_leader)
 
-    def may_purge(self) -> bool:
-        """Implement `Runtime.may_purge`."""
-        return self.agreement is Agreement.MAJORITY and self._hold.check() is None
+    def list_unconfirmed_steps(self) -> list[float] | None:
+        """Implement `Runtime.list_unconfirmed_steps`."""
+        return self._hold.list_unconfirmed_s() if self.agreement is Agreement.MAJORITY else None
 
     def explain_hold(self) -> str:
         """Implement `Runtime.explain_purge_hold`. The brief wait for reports after an election needs no operator."""
@@ -189,13 +189,18 @@ class ClockSync(Collector):
         return self._clock.skew_s if leader_id and leader_id == self._measured else None
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the gauge of this node's skew. It has no sample while the skew is unknown."""
+        """Yield the gauges of the hold and of this node's skew, which has no sample while it is unknown."""
         gauge = GaugeMetricFamily(
             "holdfast_clock_skew_seconds", "How far this node's clock is ahead of the cluster's; negative if behind."
         )
         if (skew_s := self._own_skew_s()) is not None:
             gauge.add_metric([], skew_s)
         yield gauge
+        yield GaugeMetricFamily(
+            "holdfast_purges_held",
+            "1 while purges are held or delayed, because the cluster's time is in doubt.",
+            value=bool(self.explain_hold()),
+        )
 
     async def step(self) -> float:
         """Set the cluster's time on the leader, or read it on a follower. Return the pause before the next step."""

@@ -10,9 +10,10 @@ from __future__ import annotations
 import asyncio
 import functools
 import hashlib
+import math
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from pathlib import Path
@@ -95,6 +96,8 @@ class SnapshotSchedule:
         self._newest_s: float | None = None
         self._reported_s = 0.0
         """The latest time in the gauges."""
+        self._steps_at_pruning = 0.0
+        """How many steps of the time were unconfirmed at the last pruning. It is repeated once there are fewer."""
         self._not_before_s = 0.0
         self._backoff_s = 0.0
 
@@ -160,6 +163,8 @@ class SnapshotSchedule:
                 self._check_disk_space()
                 await self._save_one()
                 self._backoff_s = 0.0
+            elif _count_steps(self._runtime.list_unconfirmed_steps()) < self._steps_at_pruning:
+                await self._remove_old()
         except Fatal:
             raise
         except HoldfastError as error:
@@ -278,17 +283,25 @@ class SnapshotSchedule:
         finally:
             await self._work(store.close)
 
-    async def _remove_old(self, just_saved: str) -> None:
+    async def _remove_old(self, just_saved: str = "") -> None:
         settings = self.settings
         stored = await self._own()
         now_s = self._runtime.wall_clock()
-        if not self._runtime.may_purge():
+        steps_s = self._runtime.list_unconfirmed_steps()
+        self._steps_at_pruning = _count_steps(steps_s)
+        if steps_s is None:
             return
-        for one in outdated(stored, keep=settings.keep, keep_for_s=settings.keep_for_s, now_s=now_s):
+        keep = settings.keep + len(steps_s)  # each step may have made one snapshot due early
+        keep_for_s = None if settings.keep_for_s is None else settings.keep_for_s + sum(steps_s)
+        for one in outdated(stored, keep=keep, keep_for_s=keep_for_s, now_s=now_s):
             if one.name == just_saved:
                 continue
             await self._call_target(functools.partial(self._target.remove, one.name))
             _log.info("scheduled_snapshot_removed", name=one.name)
+
+
+def _count_steps(steps_s: Sequence[float] | None) -> float:
+    return math.inf if steps_s is None else len(steps_s)
 
 
 def target_of(settings: SnapshotSettings) -> Target:

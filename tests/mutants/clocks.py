@@ -13,9 +13,9 @@ TRUST_OWN_CLOCK = Edit(
 )
 NEVER_HOLD = Edit(
     "server/clock/sync.py",
-    "ClockSync.may_purge",
-    "self.agreement is Agreement.MAJORITY and self._hold.check() is None",
-    "True",
+    "ClockSync.list_unconfirmed_steps",
+    "self._hold.list_unconfirmed_s() if self.agreement is Agreement.MAJORITY else None",
+    "[]",
 )
 
 MUTANTS = (

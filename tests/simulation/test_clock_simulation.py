@@ -17,6 +17,7 @@ from support.virtual.replication_sim.environment import replacements
 from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.server.clock import purge_hold
 from holdfast.server.clock.agreement import BRIDGE_S, REPORT_VALID_S
 
 
@@ -62,6 +63,33 @@ def test_held_objects_are_unreadable_and_the_command_purges_them() -> None:
                 await world.send("update", f"{mount}/recover/deleted")
         assert not (await world.send("update", "sys/purge-hold/end"))["held"]
         await asyncio.sleep(ROUND_S)
+        world.set_clocks(world.clusters, 0)
+        assert await world.list_retained() == set()
+
+    run(test, nodes=1)
+
+
+def test_two_wrong_steps_destroy_nothing_and_a_confirmed_step_purges_despite_a_later_one() -> None:
+    async def test(world: World) -> None:
+        await world.start()
+        await world.create_objects()
+        for years in (1, 2):
+            world.set_clocks(world.clusters, years * YEAR_S)
+            await asyncio.sleep(ROUND_S)
+        world.set_clocks(world.clusters, 0)
+        await asyncio.sleep(3)
+        assert len(await world.list_retained()) == 6
+        await world.send("update", "sys/purge-hold/end")
+
+        node = world.leader.running_node()
+        with mock.patch.object(purge_hold, "HOLD_S", 10):
+            world.set_clocks(world.clusters, YEAR_S)
+            await asyncio.sleep(3)
+        world.set_clocks(world.clusters, YEAR_S + DAY_S)
+        await asyncio.sleep(ROUND_S)
+        world.set_clocks(world.clusters, YEAR_S + 2 * DAY_S)  # the daily work is due again
+        await asyncio.sleep(ROUND_S)
+        assert b"holdfast_purges_held 1.0" in node.base.metrics.exposition()
         world.set_clocks(world.clusters, 0)
         assert await world.list_retained() == set()
 
@@ -127,7 +155,7 @@ def test_without_agreement_the_leader_decides_and_purges_wait() -> None:
         await asyncio.sleep(BRIDGE_S + 3)
         assert await days_ahead(world, follower) == -1
         assert "no majority" in await reported_hold(world, follower)
-        assert not world.leader.running_node().base.runtime.may_purge()
+        assert world.leader.running_node().base.runtime.list_unconfirmed_steps() is None
         with pytest.raises(FailedPrecondition, match="no majority"):
             await world.send("update", "sys/purge-hold/end")
 

@@ -166,7 +166,7 @@ async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
     async for name in scan(view, "acme/checks"):
         if await context.attempt(f"acme/checks/{name}", _validate_abandoned, view, name, context.now.timestamp()):
             return True
-    return context.may_purge and await _delete_expired(context, view)
+    return await _delete_expired(context, view)
 
 
 async def _validate_abandoned(view: StorageView, name: str, now_s: float) -> bool:
@@ -186,7 +186,9 @@ async def _validate_abandoned(view: StorageView, name: str, now_s: float) -> boo
 
 async def _delete_expired(context: PeriodicContext, view: StorageView) -> bool:
     """Delete a page of expired nonces, orders or authorizations. Return whether any were deleted."""
-    now_s = context.now.timestamp()
+    if context.purge_time is None:
+        return False
+    now_s = context.purge_time.timestamp()
     for slot in await view.list("acme/used"):
         if nonces.is_slot_expired(slot.removesuffix("/"), now_s):
             for nonce in await view.list(f"acme/used/{slot.removesuffix('/')}", limit=_PAGE):

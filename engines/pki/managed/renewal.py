@@ -38,7 +38,7 @@ async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: Periodi
         if managed is None or due is None or due > context.now:
             return False
         if managed.purged is not None:
-            if not context.may_purge:
+            if context.purge_time is None or due > context.purge_time:
                 return False
             await store.remove(view, name, managed)
             context.audit(effects.PURGE, {"name": name})

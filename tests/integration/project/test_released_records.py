@@ -25,7 +25,11 @@ GATED: dict[str, str] = {}
 SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
-NOT_STORED: set[str] = set()
+NOT_STORED: set[str] = {
+    "server.clock.purge_hold:Hold",
+    "server.clock.purge_hold:Step",
+    "server.seal.provider_enrolment:MemberReport",
+}
 """The new or changed types that are only messages, settings or values in memory."""
 
 MOVED: dict[str, str] = {}

@@ -93,7 +93,7 @@ def _isolated(world: World) -> Iterator[None]:
     """Stop the wall clock and disconnect the network: without its configuration, a plugin calls a default endpoint."""
     replacements: tuple[tuple[object, str, object], ...] = (
         (ClusterClock, "now_s", lambda _clock: world.now_s),
-        (PurgeHold, "_begin", lambda _hold, _cause: None),  # purges must race too, and the clock steps to reach them
+        (PurgeHold, "_begin", lambda _hold, *_step: None),  # purges must race too, and the clock steps to reach them
         (audit_settings, "DiscardingAuditSettings", AuditSettings),  # a device that writes needs a thread
         (Inconsistencies, "report", lambda _self, found: world.inconsistencies.append(found)),
         (time, "sleep", lambda _seconds: None),

@@ -167,7 +167,9 @@ async def test_expired_month_is_retained_while_purges_are_held() -> None:
     await use_token(node, "a")
     assert (await monthly(node))["clients"] == 1
     node.time += 3 * MONTH_S
-    await ClientRecorder(node.consensus, node.open_barrier, replace(node.runtime, may_purge=lambda: False)).turn()
+    await ClientRecorder(
+        node.consensus, node.open_barrier, replace(node.runtime, list_unconfirmed_steps=lambda: None)
+    ).turn()
     node.time -= 3 * MONTH_S
     assert (await monthly(node))["clients"] == 1
 

@@ -185,10 +185,10 @@ async def test_leader_that_was_down_takes_over_the_hold_of_its_followers_and_can
     for _ in range(2):
         await follower.step()
     assert leader.agreement is Agreement.MAJORITY
-    assert not leader.may_purge()
+    assert leader.list_unconfirmed_steps() is None
     leader._hold.end()
     await follower.step()
-    assert leader.may_purge()
+    assert leader.list_unconfirmed_steps() == []
 
 
 @virtual
