@@ -47,11 +47,16 @@ class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return self.keys
 
     def find_weaknesses(self) -> list[str]:
-        """Return a warning for each usable key that has expired or repeats an earlier one."""
+        """Return a warning for each usable key that is private, has expired or repeats an earlier one."""
         what = "OpenPGP key" if self.kind == "pgp" else "age recipient"
         fingerprints = self.fingerprints()
         warnings = []
         for number, key in enumerate(self.keys, 1):
+            if self.kind == "pgp" and _is_private(key):
+                warnings.append(
+                    f"{what} {number} is a private key, so whoever can read it may be able to decrypt its unseal key:"
+                    " have its holder create a new key, and rekey with the output of `gpg --export`"
+                )
             first = fingerprints.index(fingerprints[number - 1]) + 1
             if first != number:
                 warnings.append(
@@ -149,17 +154,27 @@ def _unsupported_algorithm(certificate: Any) -> str:
     return ""
 
 
-def _certificate(key: str, number: int) -> Any:
+def _is_private(key: str) -> bool:
+    packets = _library("pysequoia", "pgp").packet
+    with suppress(RuntimeError):  # a packet that the certificate's parser has skipped
+        pile = packets.PacketPile.from_bytes(_decode_key(key))
+        return any(packet.tag in (packets.Tag.SecretKey, packets.Tag.SecretSubkey) for packet in pile)
+    return False
+
+
+def _decode_key(key: str) -> bytes:
     raw = "\n".join(" ".join(line.split()) for line in key.splitlines()).encode(errors="replace")
     if b"-----BEGIN" in raw:
-        raw = raw[raw.index(b"-----BEGIN") :]
-    else:
-        try:
-            raw = base64.b64decode(b"".join(raw.split()), validate=True)
-        except binascii.Error:
-            raw = b""
+        return raw[raw.index(b"-----BEGIN") :]
     try:
-        return _library("pysequoia", "pgp").Cert.from_bytes(raw)
+        return base64.b64decode(b"".join(raw.split()), validate=True)
+    except binascii.Error:
+        return b""
+
+
+def _certificate(key: str, number: int) -> Any:
+    try:
+        return _library("pysequoia", "pgp").Cert.from_bytes(_decode_key(key))
     except RuntimeError:
         problem = f"OpenPGP key {number} cannot be read"
     raise InvalidArgument(f"{problem}: provide an exported public key, ASCII-armored or base64", field="pgp_keys")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 import msgspec
@@ -20,7 +20,12 @@ from holdfast.cluster.seal.initialize import Initialization
 from holdfast.cluster.seal.providers import baselines
 from holdfast.cluster.seal.providers.baselines import UNDECLARED, UNKNOWN
 from holdfast.cluster.seal.providers.contract import ProviderError
-from holdfast.cluster.seal.providers.declarations import BACKUPS_WARNING, compute_digest, find_misplaced
+from holdfast.cluster.seal.providers.declarations import (
+    BACKUPS_WARNING,
+    compute_digest,
+    compute_key_digest,
+    find_misplaced,
+)
 from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.records import ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderView, ProviderWraps, Spec
@@ -48,6 +53,8 @@ class MemberReport(msgspec.Struct, frozen=True, kw_only=True):
 
     digests: dict[str, str]
     verified: dict[str, bytes]
+    key_digests: dict[str, str] = {}
+    """The digests without the keys' locations. Release 0.7.0 omits them."""
 
 
 class ProviderEnrolment:
@@ -70,6 +77,7 @@ class ProviderEnrolment:
             for priority, (name, parameters) in enumerate(settings.provider_keys.items(), 1)
         }
         self._digests = {name: compute_digest(declaration) for name, declaration in wraps.declarations.items()}
+        self._key_digests = {name: compute_key_digest(declaration) for name, declaration in wraps.declarations.items()}
         self._consensus = consensus
         self._seal = seal
         self._calls = calls
@@ -109,11 +117,8 @@ class ProviderEnrolment:
         Raises NotFound, FailedPrecondition if a reachable member declares something else, or an error of `enrol`.
         """
         view = await self._wraps.read()
-        digest = self._digests.get(name, UNDECLARED)
         reports = await self._collect_reports()
-        differing = [
-            member for member, report in reports.items() if report and report.digests.get(name, UNDECLARED) != digest
-        ]
+        differing = [member for member, report in reports.items() if report and not self._has_same_key(report, name)]
         if differing:
             raise FailedPrecondition(
                 f"nothing was changed, because the leader and {', '.join(differing)} declare different keys:"
@@ -122,7 +127,7 @@ class ProviderEnrolment:
         spec = self._specs.get(name) or _spec_of(view.require(name))
         if name not in find_misplaced(self._specs, view.providers):
             spec = _with_stored_priority(spec, view)
-        baseline = digest if all(reports.values()) else UNKNOWN
+        baseline = self._find_shared_digest(reports.values(), name) or UNKNOWN
         return await self._enrol(view, spec, baseline, why="command", timeout_s=timeout_s)
 
     async def finish(self, name: str, *, timeout_s: float) -> None:
@@ -152,14 +157,33 @@ class ProviderEnrolment:
         if await baselines.read_level(self._consensus) < FeatureLevel.V0_7:
             return
         reports = (await self._collect_reports()).values()
-        if not all(report and report.digests.get(name, UNDECLARED) == digest for report in reports):
+        shared = self._find_shared_digest(reports, name)
+        if shared is None or shared == baseline:
             return
+        is_changed = baseline != UNKNOWN and all(report and report.digests.get(name) != baseline for report in reports)
         if declaration is None:
-            await self._wraps.set_baseline(view, name, None if record is None else digest, timeout_s=_TIMEOUT_S)
-        elif baseline != UNKNOWN and (record is None or declaration.compare(record.type, record.parameters)):
-            await self._enrol(view, _with_stored_priority(self._specs[name], view), digest, why="file")
+            await self._wraps.set_baseline(view, name, None if record is None else shared, timeout_s=_TIMEOUT_S)
+        elif is_changed and (record is None or declaration.compare(record.type, record.parameters)):
+            await self._enrol(view, _with_stored_priority(self._specs[name], view), shared, why="file")
         else:
-            await self._wraps.set_baseline(view, name, digest, timeout_s=_TIMEOUT_S)
+            await self._wraps.set_baseline(view, name, shared, timeout_s=_TIMEOUT_S)
+
+    def _find_shared_digest(self, reports: Collection[MemberReport | None], name: str) -> str | None:
+        """Return the digest of what all members declare: the key and its location, only the key, or None.
+
+        It is the same on every member, so a new leader with its own address sees no change.
+        """
+        digest = self._digests.get(name, UNDECLARED)
+        if all(report and report.digests.get(name, UNDECLARED) == digest for report in reports):
+            return digest
+        if all(report and self._has_same_key(report, name) for report in reports):
+            return self._key_digests[name]
+        return None
+
+    def _has_same_key(self, report: MemberReport, name: str) -> bool:
+        if name in report.key_digests:
+            return report.key_digests[name] == self._key_digests.get(name)
+        return report.digests.get(name, UNDECLARED) == self._digests.get(name, UNDECLARED)
 
     async def _follow_version(self, view: ProviderView, name: str) -> None:
         """Wrap the root key again if a healthy provider's key has a new version."""
@@ -217,7 +241,7 @@ class ProviderEnrolment:
             return None
 
     def _report(self) -> MemberReport:
-        return MemberReport(digests=self._digests, verified=self._manager.verified)
+        return MemberReport(digests=self._digests, verified=self._manager.verified, key_digests=self._key_digests)
 
     async def _serve_report(self, _caller: str, _payload: bytes) -> bytes:
         return msgspec.msgpack.encode(self._report())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 import msgspec
 
@@ -49,13 +50,24 @@ def _read_declaration(written: Mapping[str, str], entry: Credentials) -> SealDec
 
 
 def compute_digest(declaration: SealDeclaration) -> str:
-    """Return a digest that is equal for members who declare the same key, even if each pins its own address."""
+    """Return a digest that changes with the key and with its location, unless the node pins that."""
     shared = {
         name: value.rstrip("/") for name, value in declaration.parameters.items() if name not in declaration.overridden
     }
     return hashlib.sha256(
         json.dumps([declaration.type, shared, declaration.problem], sort_keys=True).encode()
     ).hexdigest()
+
+
+def compute_key_digest(declaration: SealDeclaration) -> str:
+    """Return a digest that is equal for members who declare the same key, wherever each reaches it."""
+    return compute_digest(replace(declaration, overridden=_LOCATION))
+
+
+def differs_only_in_location(declaration: SealDeclaration, record: ProviderRecord) -> bool:
+    """Return whether the file names the stored key at another location, where that name may mean another key."""
+    differences = declaration.compare(record.type, record.parameters)
+    return bool(differences) and all(name in _LOCATION for name in differences)
 
 
 def list_routes(declaration: SealDeclaration | None, record: ProviderRecord) -> list[dict[str, str]]:

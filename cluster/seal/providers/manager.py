@@ -23,6 +23,7 @@ from holdfast.cluster.seal.providers.declarations import (
     describe_misplaced,
     describe_missing,
     describe_outdated,
+    differs_only_in_location,
     find_difference,
     find_misplaced,
 )
@@ -70,6 +71,8 @@ class ProviderManager:
         """The wrap that each provider decrypted in its last check. Unsealing may use an older one instead."""
         self._outdated: dict[str, bytes] = {}
         """Each provider's wrap that this node, as the leader, found to be under an old key version."""
+        self._found_at_own_location: dict[str, bytes] = {}
+        """Each provider's wrap that was decrypted at the location in this node's file, which is not the stored one."""
         self._wake = asyncio.Event()
         self._tasks = SupervisedTasks()
         self._checks: list[asyncio.Task[None]] = []
@@ -175,7 +178,9 @@ class ProviderManager:
     def _find_differences(self, providers: ProviderList) -> Iterator[tuple[str, Difference]]:
         misplaced = find_misplaced(self._wraps.declarations, providers)
         for record in providers.providers:
-            if difference := find_difference(self._wraps.declarations.get(record.name), record):
+            is_declared_key = self._found_at_own_location.get(record.name) == record.wrap
+            declaration = None if is_declared_key else self._wraps.declarations.get(record.name)
+            if difference := find_difference(declaration, record):
                 yield record.name, difference
             elif self._outdated.get(record.name) == record.wrap:
                 yield record.name, describe_outdated(record.name)
@@ -222,6 +227,19 @@ class ProviderManager:
         else:
             self.verified[record.name] = record.wrap
             self._report(record, Health.HEALTHY, "", began_s)
+            await self._check_own_location(record)
+
+    async def _check_own_location(self, record: ProviderRecord) -> None:
+        """Stop reporting another location as a difference, once it has proved to hold the stored key."""
+        declaration = self._wraps.declarations.get(record.name)
+        if declaration is None or not differs_only_in_location(declaration, record):
+            return
+        if self._found_at_own_location.get(record.name) == record.wrap:
+            return
+        with suppress(ProviderError):
+            await self._wraps.check(msgspec.structs.replace(record, parameters=dict(declaration.parameters)))
+            self._found_at_own_location[record.name] = record.wrap
+            await self._refresh()
 
     def _report(self, record: ProviderRecord, health: Health, message: str, began_s: float) -> None:
         now_s, duration_s = self._runtime.wall_clock(), self._runtime.monotonic() - began_s

@@ -59,6 +59,12 @@ def test_key_file_is_read_in_each_encoding(gpg: Gpg, tmp_path: Path) -> None:
         assert gpg("--decrypt", *recipients.encrypt(["text"])) == b"text"
 
 
+def test_private_key_is_reported(gpg: Gpg, tmp_path: Path) -> None:
+    for export in ("--export-secret-keys", "--armor --export-secret-keys", "--export-secret-subkeys"):
+        (warning,) = load(tmp_path, gpg(f"{export} ann")).find_weaknesses()
+        assert "is a private key" in warning
+
+
 def test_expired_key_is_reported(gpg: Gpg, tmp_path: Path) -> None:
     gpg(f"{IN_2020} --quick-generate-key bob future-default default 10d")
     (warning,) = load(tmp_path, gpg("--export bob")).find_weaknesses()

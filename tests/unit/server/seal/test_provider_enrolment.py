@@ -131,6 +131,36 @@ def test_move_waits_until_every_member_declares_and_verifies_the_key() -> None:
     run_declared(scenario, OLD, 2)
 
 
+def test_members_with_their_own_locations_move_to_a_new_key_once() -> None:
+    async def scenario(services: KeyServices, first: Site, second: Site) -> None:
+        async def read_record() -> object:
+            return (await first.cluster.running_node().keys.sealing.wraps.read()).require("kms")
+
+        for key in ("old", "new"):
+            for site, region in ((first, "west"), (second, "east")):
+                await services.restart(site, seal=declare("awskms", {"key_id": key, "region": region}))
+            await settle(first)
+            assert await settle(first) == await settle(second) == []
+        record = await read_record()
+        await first.write("sys/step-down")
+        await settle(first)
+        assert await read_record() == record
+        await first.write(f"{PROVIDER}/apply")
+        assert await unseals_without(services, second, "old")
+
+    run_declared(scenario, declare("awskms", {"key_id": "old", "region": "west"}), 2)
+
+
+def test_own_location_without_the_key_stays_a_difference() -> None:
+    async def scenario(services: KeyServices, first: Site, second: Site) -> None:
+        services.disabled.add("east")
+        await services.restart(second, seal=declare("awskms", {"key_id": "old", "region": "east"}))
+        assert await settle(second) == ["kms (region)"]
+        assert await settle(first) == []
+
+    run_declared(scenario, declare("awskms", {"key_id": "old", "region": "west"}), 2)
+
+
 def test_operator_moves_without_a_member_that_is_down() -> None:
     async def scenario(services: KeyServices, first: Site, second: Site, down: Site) -> None:
         down.cluster.crash()
