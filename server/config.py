@@ -191,6 +191,13 @@ CHECK_INTERVAL_S_MIN, CHECK_INTERVAL_S_MAX = 1.0, 3600.0
 """The bounds of `seal.provider_check_interval`."""
 
 
+SELF_SEALING_NOTICE = (
+    "unlike in Vault, a node seals itself when it loses contact with a quorum for longer than quorum_loss_grace, and"
+    " without auto-unseal, a network outage then needs the key holders: set up auto-unseal, or set seal_on_quorum_loss"
+    " to false. See docs/operations/automatic-sealing.md"
+)
+
+
 class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Settings for sealing on quorum loss and for unsealing afterwards.
 
@@ -221,6 +228,11 @@ class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     def is_declared(self) -> bool:
         """Whether these settings alone set up auto-unseal, as Vault's `seal` block does."""
         return self.on_quorum_return == "auto" and bool(self.provider_keys)
+
+    @property
+    def needs_key_holders_after_outage(self) -> bool:
+        """Whether a cluster whose nodes have all lost their quorum stays sealed."""
+        return self.seal_on_quorum_loss and self.on_quorum_return != "auto"
 
     @property
     def shares_with_peers(self) -> bool:

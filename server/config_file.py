@@ -39,6 +39,7 @@ from holdfast.server.config import (
     NO_TLS_FILES,
     NODE_ID_PATTERN,
     NODE_ID_RULE,
+    SELF_SEALING_NOTICE,
     SHUTDOWN_DELAY_S_MAX,
     ClusterConfig,
     ConfigError,
@@ -101,7 +102,10 @@ def convert(path: Path, *, data_dir: str = "") -> tuple[dict[str, Any], list[str
     files = _read_files(path)
     translation = vault_config.translate(path, files, os.environ, converting=True, data_dir=data_dir)
     config = _validate_translation(translation, path, _folder_of(files))
-    return translation.document, [*map(str, translation.notes), *_list_warnings(config, path)]
+    changes = [*map(str, translation.notes), *_list_warnings(config, path)]
+    if config.seal.needs_key_holders_after_outage:
+        changes.append(f"{path}: seal: {SELF_SEALING_NOTICE}")
+    return translation.document, changes
 
 
 class Review(NamedTuple):

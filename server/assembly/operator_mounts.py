@@ -19,6 +19,7 @@ from holdfast.server.assembly.later import Later
 from holdfast.server.assembly.leader import LeaderParts
 from holdfast.server.assembly.members import MemberParts
 from holdfast.server.azure_vault.engine import AzureVaultEngine
+from holdfast.server.config import SELF_SEALING_NOTICE
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.settings.copies import export_settings
@@ -81,6 +82,7 @@ def _seal_mounts(
             bootstrap=leader.bootstrap,
             found_cluster=keys.automatic_join.found_cluster,
             wrap_new_key=keys.sealing.enrolment.wrap_new_key if settings.is_declared else None,
+            warnings=(SELF_SEALING_NOTICE,) if settings.needs_key_holders_after_outage else (),
         ),
         read_health=lambda: later.health.node.report_when_settled(),
         read_conditions=read_conditions,

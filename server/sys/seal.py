@@ -178,6 +178,8 @@ class Founding:
     """Called before initializing a node that has no cluster."""
     wrap_new_key: WrapNewKey | None
     """See `initialize_cluster`."""
+    warnings: tuple[str, ...]
+    """What the operator of a new cluster should know about its configuration."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -298,6 +300,7 @@ class SealPaths:
     async def _initialize(self, ctx: ActionContext) -> Response:
         is_self_initializing = bool(self._read_conditions().initialization_advice)
         response = await initialize_cluster(self._seal, self._founding.bootstrap, self._founding.wrap_new_key, ctx)
+        response = msgspec.structs.replace(response, warnings=(*response.warnings, *self._founding.warnings))
         if not is_self_initializing:
             return response
         log.warning("self_initialization_skipped", message=_SKIPPED_WARNING)

@@ -15,7 +15,7 @@ from holdfast.core.plugin.internal.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
 from holdfast.server import config_file, vault_config
 from holdfast.server.audit import settings as audit_settings
-from holdfast.server.config import ConfigError, NodeConfig, client_listeners
+from holdfast.server.config import GRACE_ELECTION_TIMEOUTS, ConfigError, NodeConfig, SealSettings, client_listeners
 from holdfast.server.configuration import preflight
 from holdfast.server.requirements.configured import find_missing_libraries
 
@@ -33,7 +33,8 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
         preflight.check(config, file=file, now=datetime.now(UTC))
     except ConfigError as error:
         return {"errors": str(error).splitlines()}
-    settings: dict[str, list[str]] = {"default_ttl": [], "transit_seals": [], "public_metrics": []}
+    names = ("default_ttl", "transit_seals", "public_metrics", "quorum_loss")
+    settings: dict[str, list[str]] = {name: [] for name in names}
     if file.is_dir() or vault_config.is_vault_config(file, file.read_text(encoding="utf-8")):
         settings = _translated_settings(config)
     seals = read_declarations(config.seal.provider_keys, config.seal.providers)
@@ -56,10 +57,28 @@ def _translated_settings(config: NodeConfig) -> dict[str, list[str]]:
     keys = config.seal.provider_keys
     listeners = client_listeners(config).values()
     return {
+        "quorum_loss": _list_quorum_loss_changes(config),
         "default_ttl": ["max_lease_ttl"] if is_capped and is_long else [],
         "transit_seals": [f"seal {name}" for name in keys if keys[name].get("address", "").endswith((":80", ":443"))],
         "public_metrics": [f"listener {one.bind}" for one in listeners if one.unauthenticated_metrics_access],
     }
+
+
+def _list_quorum_loss_changes(config: NodeConfig) -> list[str]:
+    """Return the settings whose effect differs from that in release 0.7.0, which did not read them from vault.hcl."""
+    seal = config.seal
+    failover_s = GRACE_ELECTION_TIMEOUTS * float(parse_seconds(str(config.raft.election_timeout)) or 0)
+    earlier = SealSettings(
+        on_quorum_return="auto" if seal.providers else "manual",
+        quorum_loss_grace=max(SealSettings().grace_s, failover_s),
+    )
+    changes = {
+        "seal_on_quorum_loss = false": not seal.seal_on_quorum_loss,
+        f"quorum_loss_grace = {seal.grace_s:g}s": seal.grace_s != earlier.grace_s,
+        f"on_quorum_return = {seal.on_quorum_return}": seal.on_quorum_return != earlier.on_quorum_return,
+        "share_with_peers = true": bool(seal.share_with_peers),
+    }
+    return [setting for setting, is_changed in changes.items() if is_changed]
 
 
 def _audit_problems(config: NodeConfig, file: Path, devices: Mapping[str, Any]) -> dict[str, str]:

@@ -11,9 +11,9 @@ from holdfast.common import sockaddr
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 from holdfast.proto.errors import InvalidArgument
-from holdfast.server.vault_config.unsupported import classify
+from holdfast.server.vault_config.unsupported import UNKNOWN, classify, is_known
 
-_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False, "": False}
+BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False, "": False}
 
 
 class Severity(enum.Enum):
@@ -147,6 +147,15 @@ class Block:
                 return from_environment
         return text
 
+    def lenient_text(self, key: str) -> str | None:
+        """Return a setting as text, or None, and never reject it. If it is given twice, neither value is used."""
+        items = self._items.get(key, [])
+        self._read.add(key)
+        if len({source.file for source, _ in items}) < len(items):
+            self.warn(key, "ignored: given twice")
+            return None
+        return str(_plain(items[-1][1].value)).strip() if items else None
+
     def address(self, key: str, *, override: str = "") -> str:
         """Return a string in which go-sockaddr templates, such as {{ GetPrivateIP }}, are evaluated."""
         text = self.text(key, override=override)
@@ -163,9 +172,9 @@ class Block:
     def flag(self, key: str) -> bool | None:
         """Return a boolean in any of Vault's spellings, or None."""
         value = self.value(key)
-        if value is not None and str(value).strip().lower() not in _BOOLEANS:
+        if value is not None and str(value).strip().lower() not in BOOLEANS:
             self.reject(key, "must be true or false")
-        return None if value is None else _BOOLEANS.get(str(value).strip().lower())
+        return None if value is None else BOOLEANS.get(str(value).strip().lower())
 
     def integer(self, key: str) -> int | None:
         """Return a non-negative integer, which may be quoted, or None."""
@@ -214,12 +223,19 @@ class Block:
         return blocks
 
     def finish(self) -> None:
-        """Warn about, or reject, each setting that was not read. Settings that are false or empty are skipped."""
+        """Warn about, or reject, each setting that was not read.
+
+        One that is false or empty asks for nothing. It is never rejected, and is reported only if it is unknown.
+        """
         for key, items in self._items.items():
-            values = [_plain(item.value) for _, item in items]
-            if key in self._read or not any(_requests_something(value) for value in values):
+            if key in self._read:
                 continue
-            rejected, explanation = classify(f"{self.name}.{key}".lstrip("."))
+            setting = f"{self.name}.{key}".lstrip(".")
+            if not any(_requests_something(_plain(item.value)) for _, item in items):
+                if not is_known(setting):
+                    self.warn(key, f"ignored: {UNKNOWN}")
+                continue
+            rejected, explanation = classify(setting)
             if rejected:
                 self.reject(key, explanation)
             else:
@@ -234,7 +250,7 @@ def _exists(path: Path) -> bool:
 
 
 def _requests_something(value: Any) -> bool:
-    return value not in (None, []) and _BOOLEANS.get(str(value).lower()) is not False
+    return value not in (None, []) and BOOLEANS.get(str(value).lower()) is not False
 
 
 def _position(source: Source, item: Item) -> tuple[Path, int]:

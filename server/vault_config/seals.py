@@ -59,6 +59,8 @@ def read_seals(top: Block) -> dict[str, Any]:
     keys: dict[str, Any] = {}
     for block in blocks:
         if block.label == "shamir":
+            for key in block.keys:
+                block.warn(key, "ignored: this block has no settings")
             continue
         if block.flag("disabled"):
             block.warn("disabled", "the seal is not added; remove an existing provider with `operator seal-provider`")

@@ -10,10 +10,11 @@ from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
-from holdfast.server.config import GRACE_ELECTION_TIMEOUTS, LOG_ALIASES, LONGEST_TTL_S_MAX, SealSettings, format_address
+from holdfast.server.config import LOG_ALIASES, LONGEST_TTL_S_MAX, format_address
 from holdfast.server.vault_config.audit import read_audit
 from holdfast.server.vault_config.initialize import read_initialize
 from holdfast.server.vault_config.listeners import Network, read_network
+from holdfast.server.vault_config.quorum_loss import read_quorum_loss
 from holdfast.server.vault_config.reader import Block, Note, Reader, Severity
 from holdfast.server.vault_config.seals import read_seals
 from holdfast.server.vault_config.storage import read_storage
@@ -81,9 +82,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
     network = read_network(top)
     storage = read_storage(top, network, data_dir)
     seal = read_seals(top)
-    grace_s = GRACE_ELECTION_TIMEOUTS * storage.raft.get("election_timeout", 0)
-    if grace_s > SealSettings().grace_s:  # Vault's file has no such setting, and a failover must seal no node
-        seal["quorum_loss_grace"] = grace_s
+    seal |= read_quorum_loss(top, storage.raft.get("election_timeout", 0), has_seal=bool(seal))
     disable_mlock = top.flag("disable_mlock")
     if disable_mlock is not None:
         top.explain("disable_mlock", "is now memory_lock")

@@ -39,11 +39,14 @@ IGNORED: Mapping[str, str] = {
 }
 """The harmless settings, and why each has no effect. Globs are separated by spaces."""
 
+_NOT_ENFORCED = "Holdfast cannot enforce this restriction; remove it if you can do without it"
+
 REJECTED: Mapping[str, str] = {
     "user_lockout": "set user_lockout_config on each auth method with `holdfast auth tune`, and remove the block",
     "entropy": "random bytes come only from the operating system; remove the block",
     "listener.chroot_namespace": "a listener cannot be confined to a namespace; use policies or network rules",
     "listener.x_forwarded_for_client_cert_*": "client certificates are taken only from the TLS handshake",
+    "listener.redact_addresses listener.redact_cluster_name listener.redact_version": _NOT_ENFORCED,
     "listener.tls_acme_*": "obtain the certificate with an ACME client, and set tls_cert_file and tls_key_file",
     "storage.retry_join_as_non_voter": "a node that joins by itself becomes a voter; add it with `operator raft join`",
     "seal.slot": "identify the token by token_label",
@@ -53,7 +56,14 @@ REJECTED: Mapping[str, str] = {
 }
 """The settings that restrict access or select a key or an identity, and what to do instead."""
 
+UNKNOWN = "unknown setting; check its spelling and its block"
+
 _RESTRICTIVE_PREFIXES = ("disable_", "require_", "redact_", "max_", "deny_", "tls_require")
+
+
+def is_known(setting: str) -> bool:
+    """Return whether an unsupported setting is in one of the tables."""
+    return any(fnmatchcase(setting, glob) for globs in (*REJECTED, *IGNORED) for glob in globs.split())
 
 
 def classify(setting: str) -> tuple[bool, str]:
@@ -63,5 +73,5 @@ def classify(setting: str) -> tuple[bool, str]:
             if any(fnmatchcase(setting, glob) for glob in globs.split()):
                 return rejected, explanation
     if setting.rpartition(".")[2].startswith(_RESTRICTIVE_PREFIXES):
-        return True, "Holdfast cannot enforce this restriction; remove it if you can do without it"
-    return False, "unknown setting; check its spelling and its block"
+        return True, _NOT_ENFORCED
+    return False, UNKNOWN

@@ -9,6 +9,9 @@ This is what you can still notice in [Vault mode](vault-mode.md), compared with 
 [unsupported features](vault-api.md#supported-features). For a particular program, start with
 [Does my tool work?](tested-programs.md)
 
+**A node [seals itself](../operations/automatic-sealing.md)** after 15 seconds without a quorum, while Vault's stays
+unsealed. Without auto-unseal, a longer network outage needs the key holders, unless `seal_on_quorum_loss` is false.
+
 Any response can have more fields than Vault's, other warnings, and another order in a list. An error has the phrase
 that clients match, followed by Holdfast's own advice."""
 

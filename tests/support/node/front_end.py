@@ -211,7 +211,7 @@ class FrontEndNode:
                 sealing=self.sealing,
                 on_quorum_return="manual",
                 founding=Founding(
-                    bootstrap=lambda txn: self.core.bootstrap(txn), found_cluster=None, wrap_new_key=None
+                    warnings=(), bootstrap=lambda txn: self.core.bootstrap(txn), found_cluster=None, wrap_new_key=None
                 ),
                 read_health=self.read_health,
                 read_conditions=lambda: _NO_CONDITIONS,

@@ -66,6 +66,10 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
         cluster_addr = "https://127.0.0.1:2"
         max_lease_ttl = "9000h"
         vault_mode = true
+        seal_on_quorum_loss = false
+        on_quorum_return = "auto"
+        quorum_loss_grace = "1m"
+        share_with_peers = "perhaps"
         storage "raft" {{ path = "{tmp_path}/data" node_id = "n1" }}
         listener "tcp" {{
           address = "127.0.0.1:1"
@@ -83,6 +87,7 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
         "cluster_address": "127.0.0.1:2",
         "audit": {"file/": "", "vault/": ""},
         "proxy_variables": ["vault_mode"],
+        "quorum_loss": ["seal_on_quorum_loss = false", "quorum_loss_grace = 60s"],
         "default_ttl": ["max_lease_ttl"],
         "transit_seals": ["seal transit"],
         "declared_seals": {

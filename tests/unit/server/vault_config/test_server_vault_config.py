@@ -377,3 +377,46 @@ def test_metrics_access_is_a_setting_of_one_listener() -> None:
     )
     api = read(HCL + listener).api
     assert (api.unauthenticated_metrics_access, api.listeners[0].unauthenticated_metrics_access) == (False, True)
+
+
+def test_quorum_loss_settings_take_effect() -> None:
+    text = 'seal_on_quorum_loss = false\nquorum_loss_grace = "2m"\non_quorum_return = "peers"\nshare_with_peers = 0\n'
+    seal = read(text + HCL).seal
+    assert (seal.seal_on_quorum_loss, seal.grace_s) == (False, 120)
+    assert (seal.on_quorum_return, seal.share_with_peers) == ("peers", False)
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        'seal_on_quorum_loss = ""',
+        "seal_on_quorum_loss = [false]",
+        "seal_on_quorum_loss = false\nseal_on_quorum_loss = false",
+        'quorum_loss_grace = "soon"',
+        'quorum_loss_grace = "25h"',
+        'quorum_loss_grace = "20s"',
+        'on_quorum_return = "auto"',
+    ],
+)
+def test_unusable_quorum_loss_setting_only_warns(setting: str) -> None:
+    text = CHART.replace('storage "raft" {', 'storage "raft" {\nperformance_multiplier = 8')
+    assert read(f"{setting}\n{text}").seal == read(text).seal
+    assert f"{setting.split()[0]}: ignored" in warnings_of(f"{setting}\n{text}")
+
+
+@pytest.mark.parametrize("value", ["false", "0", '""', "[]"])
+@pytest.mark.parametrize("name", ["colour", "disable_colour"])
+def test_unknown_setting_warns_whatever_its_value(name: str, value: str) -> None:
+    setting = f"{name} = {value}"
+    for text in (f"{setting}\n{HCL}", with_listener(setting), f'{HCL}seal "shamir" {{\n{setting}\n}}'):
+        assert f"{name}: ignored" in warnings_of(text)
+
+
+@pytest.mark.parametrize(("text", "is_told"), [(CHART, True), (f"{CHART}seal_on_quorum_loss = 0", False), (HCL, False)])
+def test_conversion_without_auto_unseal_says_that_nodes_seal_themselves(
+    text: str, is_told: bool, tmp_path: Path
+) -> None:
+    (tmp_path / "vault.hcl").write_text(text)
+    result = CliRunner().invoke(config_commands, ["convert", str(tmp_path / "vault.hcl"), "--output", "-"])
+    assert result.exit_code == 0
+    assert ("seals itself" in result.output) == is_told
