@@ -163,7 +163,7 @@ async def _add_version(
     record = await transit_encrypt(ctx.subrequest, secret.key, content.stored)
     warnings: tuple[str, ...] = ()
     if data.get("settings") and data["settings"]["key"] is not None:
-        changed, warnings = await reencrypt_staged(ctx, view, changed, len(record))
+        changed, warnings = await reencrypt_staged(ctx, view, changed, record)
     operation = "create" if before is None else ctx.operation.value
     await store(ctx, view, before, attributed(ctx, changed, operation, created=number))
     view.put(version_data_key(secret, number), record)

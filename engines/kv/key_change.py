@@ -20,21 +20,26 @@ _TOO_LARGE = "the versions are too large for one write. Set the key again to con
 
 
 async def reencrypt_staged(
-    ctx: HandlerContext, view: StorageView, secret: Secret, written_bytes: int = 0
+    ctx: HandlerContext, view: StorageView, secret: Secret, written: bytes | None = None
 ) -> tuple[Secret, tuple[str, ...]]:
-    """Move the staged versions to the secret's key. Return the metadata to store, and warnings.
+    """Move the staged versions to the latest version of the secret's key. Return the metadata to store, and warnings.
 
     As in AWS, a version keeps its key if the caller cannot use both keys, so that a lost key can still be replaced.
-    written_bytes: the version data that the request has already written.
+    written: the data of the newest version, if the request adds that.
     """
     if secret.key and await is_protected_vault(view):
         return secret, tuple(_warning(number, _PROTECTED) for number in _staged_with_other_key(secret))
     warnings = []
-    for number in _staged_with_other_key(secret):
+    written_bytes = len(written or b"")
+    for number in _staged(secret):
+        if not (secret.key or secret.versions[number].key) or (written is not None and number == secret.newest):
+            continue
         try:
             record = await _reencrypt(ctx, view, secret, number)
         except (PermissionDenied, *KEY_ERRORS) as error:
             warnings.append(_warning(number, _DENIED if isinstance(error, PermissionDenied) else error.message))
+            continue
+        if record is None:
             continue
         if written_bytes + len(record) > BYTES_MAX:
             warnings.append(_warning(number, _TOO_LARGE))
@@ -50,21 +55,31 @@ def warn_of_other_keys(secret: Secret) -> tuple[str, ...]:
     return tuple(_warning(number, _OTHER_ROUTE) for number in _staged_with_other_key(secret))
 
 
+def _staged(secret: Secret) -> list[int]:
+    return [number for number in dict.fromkeys(secret.labels().values()) if not secret.versions[number].destroyed]
+
+
 def _staged_with_other_key(secret: Secret) -> list[int]:
-    staged = {number: secret.versions[number] for number in secret.labels().values()}
-    return [number for number, version in staged.items() if not version.destroyed and version.key != secret.key]
+    return [number for number in _staged(secret) if secret.versions[number].key != secret.key]
+
+
+def _key_version(ciphertext: bytes) -> bytes:
+    """Return the "vault:vN" of a ciphertext."""
+    return ciphertext.rpartition(b":")[0]
 
 
 def _warning(number: int, cause: str) -> str:
     return f"version {number} was not re-encrypted: {cause}"
 
 
-async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> bytes:
-    """Return a version's data under the secret's key. Raises PermissionDenied and KEY_ERRORS."""
+async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> bytes | None:
+    """Return a version's data under the secret's key, or None if it is. Raises PermissionDenied and KEY_ERRORS."""
     record = await view.get(version_data_key(secret, number))
     if record is None:
         raise MissingRecord("a version's data is missing although its metadata exists")
     plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
     encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
+    if secret.versions[number].key == secret.key and _key_version(encrypted) == _key_version(record):
+        return None
     await transit_decrypt(ctx.subrequest, secret.key, encrypted)  # the only copy must stay readable
     return encrypted

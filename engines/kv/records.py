@@ -24,7 +24,7 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.kv_paths import missing_secret
-from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
+from holdfast.core.plugin import MALFORMED, FeatureLevel, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
 from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS, OTHER_VERSIONS_MAX
@@ -36,6 +36,7 @@ from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret, VaultMountSettings
+from holdfast.engines.kv.timeline import with_move
 from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned
 from holdfast.engines.kv.versions import Version, with_unversioned_suffix
@@ -59,9 +60,21 @@ PROTECTED = {"kind": "purge_protection"}
 async def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: Secret) -> None:
     """Store a secret's metadata if it has changed."""
     if after is not before:
-        if after.updated != ctx.now:
+        is_write = after.updated == ctx.now
+        if not is_write:
             after = msgspec.structs.replace(after, changed=ctx.now)
+        if not is_write or after.stages or after.rotates or (before is not None and before.stages):
+            after = await with_timeline(view, before, after, ctx.now)
         await put_metadata(view, ctx.fields["path"], before, after)
+
+
+async def with_timeline(
+    view: StorageView, before: Secret | None, after: Secret, now: datetime, *, arrives_late: bool = False
+) -> Secret:
+    """Return `timeline.with_move`, or the secret without moves while a node could change it and record none."""
+    if await view.feature_level() < FeatureLevel.V0_8:
+        return msgspec.structs.replace(after, moves=msgspec.UNSET, moves_since=msgspec.UNSET)
+    return with_move(before, after, now, arrives_late=arrives_late)
 
 
 async def put_metadata(view: StorageView, path: str, before: Secret | None, after: Secret) -> None:

@@ -74,6 +74,16 @@ class VaultMountSettings(MountSettings, frozen=True, kw_only=True):
         return min(own_s, self.delete_version_after_s) or own_s or self.delete_version_after_s
 
 
+class Move(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
+    """A change that the versions' times do not show, with the current and the newest version before and after it."""
+
+    time: datetime
+    previous: int
+    current: int
+    previous_newest: int
+    newest: int
+
+
 class Secret(msgspec.Struct, frozen=True, kw_only=True):
     """A secret's metadata.
 
@@ -96,6 +106,8 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     had_tags: set when the last tag is removed, after which AWS shows an empty list. It is only displayed.
     arrived: when a move or copy put the secret at its path. Only a restore reads it, so older releases may drop it.
     attribution: who changed the secret (`attribution.py`). It is only displayed, so older releases may drop it.
+    moves: oldest first (`timeline.py`). Stored from feature level 7.
+    moves_since: from when `moves` is complete, unless it always was.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
     """
 
@@ -122,6 +134,8 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     had_tags: bool | msgspec.UnsetType = msgspec.UNSET
     arrived: datetime | msgspec.UnsetType = msgspec.UNSET
     attribution: bytes | msgspec.UnsetType = msgspec.UNSET
+    moves: tuple[Move, ...] | msgspec.UnsetType = msgspec.UNSET
+    moves_since: datetime | msgspec.UnsetType = msgspec.UNSET
     deleted: datetime | None = None
     purged: datetime | None = None
     format: int = _FORMAT

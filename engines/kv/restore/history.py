@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from holdfast.engines.kv.secret import Secret
-from holdfast.engines.kv.stages import PENDING
+from holdfast.engines.kv.timeline import find_current, is_recorded
 
 NO_VALUE = 0
 
@@ -21,7 +21,7 @@ def version_at(secret: Secret, at: datetime) -> int | None:
     if secret.deleted is not None and secret.deleted <= at:
         return NO_VALUE
     is_unchanged = not changed_since(secret, at)
-    number = secret.current if is_unchanged else _newest_written(secret, at)
+    number = secret.current if is_unchanged else find_current(secret, at)
     version = secret.versions.get(number or NO_VALUE)
     if version is not None and (version.deleted(at) or (version.destroyed and is_unchanged)):
         return NO_VALUE
@@ -30,7 +30,8 @@ def version_at(secret: Secret, at: datetime) -> int | None:
 
 def changed_since(secret: Secret, at: datetime) -> bool:
     """Return whether a secret was written or otherwise changed after a time."""
-    return max(secret.updated, secret.changed or secret.updated) > at
+    moved = secret.moves[-1].time if secret.moves else secret.updated
+    return max(secret.updated, secret.changed or secret.updated, moved) > at
 
 
 def arrived_since(secret: Secret, at: datetime) -> bool:
@@ -43,26 +44,19 @@ def may_have_arrived(secret: Secret, at: datetime) -> bool:
     return not secret.id or arrived_since(secret, at)
 
 
-def _newest_written(secret: Secret, at: datetime) -> int | None:
-    pending = secret.stages.get(PENDING, NO_VALUE)
-    written = [number for number, version in secret.versions.items() if version.created <= at]
-    newest = max(written, default=NO_VALUE)
-    if newest < secret.newest and newest + 1 not in secret.versions:  # a pruned version may be the one
-        return None
-    if newest == pending > secret.current:  # it has never been current
-        return secret.current
-    return newest
-
-
 def inexact_parts(secret: Secret, at: datetime) -> list[str]:
     """Describe the changes to a secret after a time that have no history, so that a restore cannot undo them."""
     notes = []
     deletions = {secret.deleted, *(version.deletion for version in secret.versions.values())}
-    if secret.changed is not None and secret.changed > at and secret.changed not in deletions:
+    moves = {move.time for move in secret.moves or () if move.previous != move.current}
+    if secret.changed is not None and secret.changed > at and secret.changed not in deletions | moves:
         notes.append(
             "the secret's metadata changed after that time: settings, custom metadata and undeletes have no history and"
             " are not restored"
         )
-    if changed_since(secret, at) and (secret.stages or secret.rotates):
-        notes.append("stage labels have no history, so the newest version of that time is taken as the current one")
+    if changed_since(secret, at) and not is_recorded(secret, at) and find_current(secret, at) not in (NO_VALUE, 1):
+        notes.append(
+            "the secret does not record which version was current at that time, so the newest one of that time is"
+            " taken: check the value if a stage label was moved"
+        )
     return notes

@@ -243,7 +243,9 @@ class SecretRestore:
         facts = {"from_version": value.number, "source": source, "notes": doubts}
         has_value = today is not None and bool(today.current) and today.readable(today.current, self._ctx.now)
         if today is not None and has_value and value.source is None and value.number == today.current:
-            return {"action": "unchanged", **facts}
+            attributes = today.versions[today.current].attributes
+            if not attributes.disabled or attributes.updated is None or attributes.updated <= self._at:
+                return {"action": "unchanged", **facts}
         content = await self._read(value, today)
         if today is not None and has_value and await self._current_content(today) == content:
             return {"action": "unchanged", **facts}

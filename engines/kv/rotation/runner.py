@@ -30,8 +30,15 @@ from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, LoginRejected, NothingDone, Threads
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import ROTATION, with_actors
-from holdfast.engines.kv.contents import VALUE, Content, Form
-from holdfast.engines.kv.records import decode_secret, prune, put_metadata, read_settings, version_data_key
+from holdfast.engines.kv.contents import VALUE, VALUE_BASE64, Content, Form
+from holdfast.engines.kv.records import (
+    decode_secret,
+    prune,
+    put_metadata,
+    read_settings,
+    version_data_key,
+    with_timeline,
+)
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
 from holdfast.engines.kv.rotation.databases import (
     QUOTING,
@@ -43,12 +50,22 @@ from holdfast.engines.kv.rotation.databases import (
 )
 from holdfast.engines.kv.rotation.random_password import RULES, generate_password
 from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find_rotator
-from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
+from holdfast.engines.kv.rotation.state import (
+    FOLDER,
+    STEPS,
+    Rotation,
+    binary_value,
+    due_immediately,
+    save_rotation,
+    start_fields,
+)
 from holdfast.engines.kv.rotation.transit_keys import check_current_key, digest_of
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING, PREVIOUS
+from holdfast.engines.kv.timeline import is_superseded, last_made_current
 from holdfast.engines.kv.transit_encryption import transit_decrypt, transit_encrypt
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
+from holdfast.engines.kv.versions import Attributes
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, PermissionDenied
 
 STEP_S = 8.0
@@ -193,7 +210,9 @@ class _RotationStep:
         # The function is about to write the secret, which must not make this step conflict.
         secret = await read_without_retries(self._view, self._secret())
         number = secret.number_of(self._rotation.version_id)
-        return number is not None and number != secret.current and number == secret.labels().get(PREVIOUS)
+        if number is None or number == secret.current:
+            return False
+        return number == secret.labels().get(PREVIOUS) or last_made_current(secret, number) is not None
 
     def _halted(self, problem: str) -> Rotation:
         """Stop a restored rotation whose value is not known to work. Further tests could lock the account."""
@@ -243,7 +262,7 @@ class _RotationStep:
         """Verify that an HTTP rotator's last step made the new version current. A later write may have replaced it."""
         secret = await self._secret()
         number = secret.number_of(self._rotation.version_id)
-        if number is None or number > secret.current:
+        if number is None or (number > secret.current and last_made_current(secret, number) is None):
             due = self._now + _backoff_s(self._rotation)
             failed = msgspec.structs.replace(self._rotation, step=len(STEPS) - 1, due=due)
             problem = f"the rotator finished without moving {CURRENT} to the new version"
@@ -266,7 +285,7 @@ class _RotationStep:
         return self._at(1)
 
     async def _replace_pending(self, rotator: Rotator, secret: Secret, number: int) -> Rotation:
-        """Derive another pending version from a value that was written after the pending version `number`.
+        """Derive another pending version from a value that became current after the pending version `number`.
 
         The database may already have the pending password, so that is kept, but never for another account or key.
         """
@@ -284,13 +303,18 @@ class _RotationStep:
         record = await transit_encrypt(self._subrequest, secret.key, encode(value, field="data"))
         now = self._context.now
         mount = await read_settings(self._view)
-        changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=version_id)
+        attributes = Attributes(content_type=secret.versions[secret.current].attributes.content_type)
+        changed, dropped = secret.with_new_version(
+            now, mount, labels=(PENDING,), name=version_id, attributes=attributes
+        )
         await self._store(secret, with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
         self._view.put(version_data_key(secret, changed.newest), record)
         await prune(self._view, self._rotation.path, secret, dropped, mount, now)
         self._context.audit(effects.WRITE, {"path": self._rotation.path})
 
     def _new_value(self, rotator: Rotator, value: dict[str, Any]) -> dict[str, Any]:
+        if value.keys() == {VALUE_BASE64}:
+            raise binary_value()
         rules = {name: form.default for name, form in RULES.items()}
         excluded = rotator.exclude_characters + (QUOTING if rotator.type in DATABASES else "")
         password = generate_password(self._context.random_bytes, {**rules, "exclude_characters": excluded})
@@ -313,7 +337,7 @@ class _RotationStep:
                 "the pending version is deleted or destroyed: undelete it, or cancel this rotation and start another"
             )
         await check_policy_for_everyone(self._view, secret, effects.MOVE_STAGE)
-        if secret.current > number:
+        if is_superseded(secret, number, self._context.now):
             return await self._replace_pending(rotator, secret, number)
         if rotator.type in DATABASES:
             if self._now < self._rotation.rotated + LATE_S:  # a stalled node may still set the old password
@@ -380,6 +404,7 @@ class _RotationStep:
         )
 
     async def _store(self, before: Secret, after: Secret) -> None:
+        after = await with_timeline(self._view, before, after, self._context.now)
         await put_metadata(self._view, self._rotation.path, before, after)
 
 

@@ -23,8 +23,9 @@ from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.requester import Requester, requester_of
+from holdfast.engines.kv.contents import Form
 from holdfast.engines.kv.records import load, load_for_update, not_found, store
-from holdfast.engines.kv.rotation.rotators import find_rotator
+from holdfast.engines.kv.rotation.rotators import HTTP, find_rotator
 from holdfast.engines.kv.rotation.transit_keys import check_key_access, digest_of
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import PENDING
@@ -155,6 +156,8 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     after = _apply_config(ctx, before)
     rotator = await find_rotator(view, after.rotator)
     await check_key_access(ctx, view, secret, rotator)
+    if rotator.type != HTTP and (current := secret.version(0)) is not None and current.form == Form.BYTES:
+        raise binary_value()
     after = msgspec.structs.replace(after, rotator_digest=digest_of(rotator))
     now = ctx.now.timestamp()
     number = secret.number_of(ctx.data["version_id"])
@@ -173,6 +176,13 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     if is_late_retry:
         return Response(data=rotation_details(after, now) | {"version_id": ctx.data["version_id"]})
     return _to_response(after, now)
+
+
+def binary_value() -> FailedPrecondition:
+    """Return the error for a value that a built-in rotator would turn into text."""
+    return FailedPrecondition(
+        "the secret's value is binary, and a built-in rotator generates only passwords: use an HTTP rotator"
+    )
 
 
 def _is_finished(rotation: Rotation, secret: Secret, number: int) -> bool:
