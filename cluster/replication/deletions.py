@@ -6,6 +6,9 @@ A journal record is written in the batch that deletes. It is one of the cluster'
 
     key   = "deleted/own" or "deleted/received", then one segment: log index (8 bytes) and a hash of the value (8 bytes)
     value = msgpack of a list of Deletion
+
+From feature level 7, "created/own" lists in the same form the shared records that did not exist before a revision. A
+promoted cluster that lacks such a record cannot have deleted it. An entry may be missing, but is never wrong.
 """
 
 from __future__ import annotations
@@ -26,7 +29,8 @@ from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
 from holdfast.storage.decoding import decode_vital
-from holdfast.storage.keys import cluster_key, frame, successor
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
+from holdfast.storage.keys import KeyClass, cluster_key, frame, successor
 
 RECORDS_MAX = 200_000
 """The most records in each deletion journal: that of local deletions, and that of deletions from the primary.
@@ -39,6 +43,8 @@ COUNT_EVERY_STEPS = 60
 COMMIT_S = 10.0
 
 _OWN, _RECEIVED = cluster_key("deleted/own"), cluster_key("deleted/received")
+_CREATED = cluster_key("created/own")
+_SHARED = KeyClass.SHARED.value
 _PAGE = 1000
 _REWRITTEN_BYTES = 256 * 1024
 _KEYS_PER_RECORD = 128
@@ -64,6 +70,11 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
             for deletion in _decode(stored):
                 if deletion.revision > revision and state.stored(deletion.key) is None:
                     yield deletion
+
+
+def created_after(state: StateMachine, revision: int) -> set[bytes]:
+    """The keys of the records that are known to have been created after a revision. Raises Corruption."""
+    return {one.key for _, stored in _records(state, _CREATED) for one in _decode(stored) if one.revision > revision}
 
 
 async def drop_overwritten(state: StateMachine, commit: Callable[[Batch], Awaitable[object]]) -> None:
@@ -112,6 +123,8 @@ class DeletionJournal:
         puts: list[Put] = []
         if batch.deletes and replication_state.secondaries:
             puts += self._encode(_OWN, [Deletion(key) for key in batch.deletes if key >= FIRST_KEY])
+        if replication_state.secondaries and (created := self._find_created(batch)):
+            puts += self._encode(_CREATED, created)
         if (
             batch.replicated is not None
             and replication_state.following is not None
@@ -141,11 +154,27 @@ class DeletionJournal:
             await self._raft.propose(Batch(puts=(self._deferred[0],)), timeout_s=COMMIT_S)
             self._deferred.popleft()
         self._steps += 1
-        for prefix, replicated in ((_OWN, own_replicated), (_RECEIVED, received_replicated)):
+        for prefix, replicated in (
+            (_OWN, own_replicated),
+            (_CREATED, own_replicated),
+            (_RECEIVED, received_replicated),
+        ):
             await self._prune(prefix, replicated)
             if self._steps % COUNT_EVERY_STEPS == 1:
                 await self._enforce_limit(prefix)
         return PRUNE_EVERY_S
+
+    def _find_created(self, batch: Batch) -> list[Deletion]:
+        """Return the shared records that a batch creates, unless it updates one that it has read, as most writes do."""
+        written = {put.key for put in batch.puts if put.key[:1] == _SHARED}
+        if not written or [one for one in batch.preconditions if one.revision and one.key in written]:
+            return []
+        state = self._raft.state
+        seal = state.get(SEAL_KEY)
+        if seal is None or level_of(seal.value) < FeatureLevel.V0_8:  # an older leader would never prune them
+            return []
+        # An earlier batch may be about to create the record, so the entry has the next revision instead of its own.
+        return [Deletion(key, state.last_revision + 1) for key in sorted(written) if state.stored(key) is None]
 
     def _encode(self, prefix: bytes, deletions: Sequence[Deletion]) -> Iterator[Put]:
         index = self._raft.state.applied.index.to_bytes(8, "big")
@@ -165,12 +194,13 @@ class DeletionJournal:
             if count % _PAGE == 0:
                 await asyncio.sleep(0)
         if count > RECORDS_MAX:
-            _log.warning(
-                "replication_deletion_journal_truncated",
-                records=count - RECORDS_MAX,
-                message="a secondary is far behind; if it is promoted, the oldest deletions cannot be listed as unsent:"
-                " reconnect it or revoke it",
-            )
+            if prefix != _CREATED:  # without its entry, a record is listed as a conflict
+                _log.warning(
+                    "replication_deletion_journal_truncated",
+                    records=count - RECORDS_MAX,
+                    message="a secondary is far behind; if it is promoted, the oldest deletions cannot be listed as"
+                    " unsent: reconnect it or revoke it",
+                )
             await self._delete(key for key, _ in islice(_records(self._raft.state, prefix), count - RECORDS_MAX))
 
     async def _delete(self, keys: Iterator[bytes]) -> None:

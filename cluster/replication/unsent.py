@@ -19,7 +19,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 import msgspec
 
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication.deletions import Deletion, deletions_after
+from holdfast.cluster.replication.deletions import Deletion, created_after, deletions_after
 from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.extent import Extent
 from holdfast.cluster.replication.ranges import Stored
@@ -46,6 +46,7 @@ class UnsentPart(msgspec.Struct, frozen=True):
     keyring: the keyring record at the time.
     fork: where the two clusters' histories diverged; None in a part that 0.2.0 wrote.
     digest: of all data that was saved together with this part; empty in a part that 0.2.0 wrote.
+    created: the keys among `records` and `deletions` that are known to have been created after the fork.
     """
 
     epoch: str
@@ -55,6 +56,7 @@ class UnsentPart(msgspec.Struct, frozen=True):
     deletions: tuple[Deletion, ...] = ()
     fork: Fork | None = None
     digest: bytes = b""
+    created: tuple[bytes, ...] = ()
 
 
 async def retain_unsent(
@@ -82,11 +84,14 @@ async def retain_unsent(
     number = earlier.get((epoch, fork, digest), max(earlier.values(), default=0) + 1)
     records: list[Stored] = []
     deletions: list[Deletion] = []
+    created = created_after(state, fork.after)
     size, count, position = 0, 0, 0
 
     async def flush() -> None:
         nonlocal size, position
-        part = UnsentPart(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork, digest)
+        own = [key for key, _ in records] + [deletion.key for deletion in deletions]
+        new = tuple(key for key in own if key in created)
+        part = UnsentPart(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork, digest, new)
         await write([Put(cluster_key(_NAME.format(number, position)), msgspec.msgpack.encode(part))])
         records.clear()
         deletions.clear()
@@ -100,10 +105,10 @@ async def retain_unsent(
 
     async for change in _find_unsent(state, fork, first, end):
         if isinstance(change, Deletion):
-            await reserve(len(change.key))
+            await reserve(len(change.key) * (2 if change.key in created else 1))
             deletions.append(change)
         else:
-            await reserve(sum(map(len, change)))
+            await reserve(sum(map(len, change)) + (len(change[0]) if change[0] in created else 0))
             records.append(change)
     if size:
         await flush()

@@ -1,6 +1,7 @@
 """The identity store of one namespace, as seen by one request.
 
 entity/<id>                          the entity, with its aliases and the IDs of its groups
+entity-groups/<id>                   replaces the `groups` of a large entity record, from feature level 7
 entity-name/<`name_key`>             the entity's ID
 moved/<id>                           the ID of the entity that this one was merged into
 alias/<id>                           the ID of the alias's entity
@@ -29,6 +30,8 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from typing import Literal, TypeVar
 from uuid import UUID
 
+import msgspec
+
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
@@ -46,6 +49,9 @@ _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K.
 """
+
+_LARGE_BYTES = 1024
+"""Part of the stored format: only an entity with a longer record can have an entry in `entity-groups`."""
 
 ALIAS_TAKEN = "alias with combination of mount accessor and name already exists"
 GROUP_ALIAS_TAKEN = "combination of mount and group alias name is already in use"
@@ -71,7 +77,14 @@ class Directory:
     async def entity(self, id_: str) -> Entity | None:
         """Return the entity with an ID, or None if it does not exist or was merged into another."""
         record = await self._get("entity", id_)
-        return None if record is None else decode(record, Entity)
+        if record is None:
+            return None
+        entity = decode(record, Entity)
+        return await self._with_separate_groups(entity) if len(record) > _LARGE_BYTES else entity
+
+    async def _with_separate_groups(self, entity: Entity) -> Entity:
+        groups = await self._view.parsed(f"entity-groups/{entity.id}", _group_ids)
+        return entity if groups is None else msgspec.structs.replace(entity, groups=groups)
 
     async def moved(self, id_: str) -> Entity | None:
         """Return the entity with an ID, or the entity that it was merged into."""
@@ -101,8 +114,13 @@ class Directory:
 
     async def _indexed_entity(self, path: str, accessor: str, name: str) -> Entity | None:
         id_ = await self._view.parsed(path, _id)
-        entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity), id_)
-        return entity and _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
+        if id_ is None:
+            return None
+        stored, is_large = await self._view.parsed(f"entity/{id_}", _entity)
+        entity = _require(stored, id_)
+        if is_large:
+            entity = await self._with_separate_groups(entity)
+        return _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
 
     async def spellings_of_alias(self, accessor: str, name: str) -> list[str]:
         """Return the mount's alias names that equal `name` except for ASCII letter case, the exact spelling first.
@@ -164,10 +182,23 @@ class Directory:
             self._view.put(f"member/{group}/{entity.id}", b"")
         for moved in sorted(set(entity.merged) - (set() if before is None else set(before.merged))):
             self._view.put(f"moved/{moved}", entity.id.encode())
-        self._view.put(f"entity/{entity.id}", encode(entity))
+        await self._put_record(entity, before)
+
+    async def _put_record(self, entity: Entity, before: Entity | None) -> None:
+        """Write only the groups of a large entity if nothing else changes, so that a whole group fits in a batch."""
+        path = f"entity/{entity.id}"
+        if before is not None and len(await self._view.get(path) or b"") > _LARGE_BYTES:
+            keeps_rest = msgspec.structs.replace(before, groups=entity.groups) == entity
+            if keeps_rest and await self.feature_level() >= FeatureLevel.V0_8:
+                self._view.put(f"entity-groups/{entity.id}", " ".join(entity.groups).encode())
+                return
+            if await self._view.get(f"entity-groups/{entity.id}") is not None:
+                self._view.delete(f"entity-groups/{entity.id}")
+        self._view.put(path, encode(entity))
 
     def drop_entity(self, entity: Entity) -> None:
         """Delete an entity and its index entries."""
+        self._view.delete(f"entity-groups/{entity.id}")
         self._view.delete(f"entity/{entity.id}")
         self._view.delete(f"entity-name/{name_key(entity.name)}")
         for alias in entity.aliases:
@@ -377,8 +408,13 @@ def _id(record: bytes | None) -> str | None:
     return None if record is None else _decode_id(record)
 
 
-def _entity(record: bytes | None) -> Entity | None:
-    return None if record is None else decode(record, Entity)
+def _entity(record: bytes | None) -> tuple[Entity | None, bool]:
+    """Return an entity as its own record has it, and whether that is large."""
+    return (None, False) if record is None else (decode(record, Entity), len(record) > _LARGE_BYTES)
+
+
+def _group_ids(record: bytes | None) -> tuple[str, ...] | None:
+    return None if record is None else tuple(map(_decode_id, record.split()))
 
 
 def is_id(text: str) -> bool:

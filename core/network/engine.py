@@ -14,14 +14,14 @@ from holdfast.core.network.guard import BREAK_GLASS, MOUNT, NETWORK_NAME, RULES_
 from holdfast.core.network.matching import LITERAL_PLUS, NO_MOUNT, NO_ROUTE, FindProblem
 from holdfast.core.network.rules import (
     NETWORKS_MAX,
-    RULES_MAX,
     BreakGlass,
     Compiled,
     NetworkRule,
     NetworkRules,
     address_of,
+    check_fits,
 )
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
@@ -29,7 +29,6 @@ from holdfast.core.plugin.forms import Networks, PathPattern
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.tokens import ROOT_POLICY, by_accessor, tokens_prefix
 from holdfast.proto.errors import (
-    AlreadyExists,
     FailedPrecondition,
     InvalidArgument,
     NotFound,
@@ -194,13 +193,10 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     stored, name = await _load_rules(view), ctx.fields["name"]
     before = stored.rules.get(name)
-    if before is None and len(stored.rules) >= RULES_MAX:
-        raise FailedPrecondition(f"the limit of {RULES_MAX} network rules is reached: delete one first")
     if len(name.encode()) > 128 or not name.isprintable():
         raise InvalidArgument("a rule name must be at most 128 bytes of printable characters", field="name")
     path = ctx.data["path"]
-    if any(rule.path.removesuffix("/") == path.removesuffix("/") for n, rule in stored.rules.items() if n != name):
-        raise AlreadyExists("another network rule has this path: update or delete that rule")
+    check_fits(stored, name, path)
     cidrs = ctx.data["cidrs"]
     if before is not None and before.allowed is not None and before.path.removesuffix("/") != path.removesuffix("/"):
         raise FailedPrecondition("the rule is enforced for another path: delete it, or create a rule with another name")
@@ -209,6 +205,10 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     else:
         in_force = None if before is None else before.allowed
         rule = NetworkRule(path=path, allowed=in_force, staged=cidrs, description=ctx.data["description"])
+    if before is not None:
+        rule = msgspec.structs.replace(rule, created=before.created)
+    elif await view.feature_level() >= FeatureLevel.V0_8:
+        rule = msgspec.structs.replace(rule, created=ctx.now)
     return _put(ctx, view, stored, {**stored.rules, name: rule})
 
 

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
+from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple
 
 import msgspec
 
 from holdfast.core.quotas.rules import Rules
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition
 from holdfast.storage.decoding import FORMAT, decode_record
 
 RULES_MAX = 500
@@ -34,6 +36,8 @@ class NetworkRule(msgspec.Struct, frozen=True, kw_only=True):
     allowed: tuple[str, ...] | None = None
     staged: tuple[str, ...] | None = None
     description: str = ""
+    created: datetime | msgspec.UnsetType = msgspec.UNSET
+    """Stored from feature level 7, for `merging.py`."""
 
     @property
     def role(self) -> str:
@@ -64,6 +68,14 @@ class NetworkRules(msgspec.Struct, frozen=True, kw_only=True):
     def decode(cls, record: bytes | None) -> NetworkRules:
         """Decode the rules; a missing record means none. Raises BadRecord."""
         return decode_record(record, cls, "the network rule record") or cls()
+
+
+def check_fits(stored: NetworkRules, name: str, path: str) -> None:
+    """Raise unless a rule can be stored beside the others."""
+    if name not in stored.rules and len(stored.rules) >= RULES_MAX:
+        raise FailedPrecondition(f"the limit of {RULES_MAX} network rules is reached: delete one first")
+    if any(rule.path.removesuffix("/") == path.removesuffix("/") for n, rule in stored.rules.items() if n != name):
+        raise AlreadyExists("another network rule has this path: update or delete that rule")
 
 
 class List(NamedTuple):

@@ -24,7 +24,6 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers.due_index import DUE
-from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
@@ -55,6 +54,7 @@ from holdfast.engines.kv.importing import IMPORT, IMPORT_ALL, import_secrets, im
 from holdfast.engines.kv.listing.detailed import EXCLUDE_DELETED, DetailedLister
 from holdfast.engines.kv.listing.search import SEARCH, SearchingLister
 from holdfast.engines.kv.merge import subkeys
+from holdfast.engines.kv.merging import MERGE_RULES
 from holdfast.engines.kv.metadata import (
     patch_metadata,
     read_config,
@@ -120,7 +120,7 @@ class KvEngine:
     help = "Versioned secrets, compatible with Vault's KV version 2."
     external_state = ExternalState(rotated=(ROTATED_SECRETS,))
     inventory = INVENTORY
-    merge_rules = (mount_key_rule("backup-key", "backup"),)
+    merge_rules = MERGE_RULES
     attention = (
         RecordCheck("rotation/", inspect_rotation),
         dataclasses.replace(SECRETS_CHECK, applies=lambda options: _version_of(options) != PLAIN),

@@ -203,7 +203,7 @@ def _first_version(plain: UnversionedSecret) -> Secret:
     Its empty id means that the secret is not converted in storage: its data remains in the record meta/<path>.
     """
     versions = {1: Version(plain.written)}
-    return Secret(id="", created=plain.written, updated=plain.written, newest=1, versions=versions)
+    return Secret(id="", created=plain.written, updated=plain.written, newest=1, oldest=1, versions=versions)
 
 
 async def read_settings(view: StorageView, *, vault_mode: bool = False) -> MountSettings:

@@ -14,7 +14,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, label_of
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS, Attributes
 from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
-from holdfast.core.plugin.helpers.soft_delete import rules
+from holdfast.core.plugin.helpers.soft_delete import SETTINGS_RULE, rules
 from holdfast.core.plugin.internal.merging import (
     ChangedObject,
     Histories,
@@ -441,6 +441,7 @@ MERGE_RULES = (
         split=_split,
         merge=_merge,
     ),
+    SETTINGS_RULE,
     mount_key_rule("wrapping", "wrapping_key"),
     mount_key_rule("config/backup-key", "sealed-backup"),
 )

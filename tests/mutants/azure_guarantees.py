@@ -38,7 +38,7 @@ MUTANTS = (
     Mutant(
         "azure_mount_is_unmounted",
         "disabling a mount destroys protected objects",
-        Edit("core/plugin/helpers/azure_vault.py", "change_settings", 'view.put(_PROTECTED, b"\\x01")', "None"),
+        Edit("core/plugin/helpers/azure_vault.py", "mark_protected", 'view.put(PROTECTED, b"\\x01")', "None"),
         _SWEEP,
     ),
     Mutant(

@@ -13,7 +13,7 @@ MUTANTS = (
         "a forced change overwrites a key version with which the new primary has encrypted",
         Edit(
             "server/replication/unsent/catalog.py",
-            "Catalog._of_mount",
+            "Catalog._rules",
             "list(hooks.merge_rules)",
             "[] if self._mount_type(name) == 'transit' else list(hooks.merge_rules)",
         ),

@@ -10,7 +10,7 @@ from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.view import View
 
-_PROTECTED = "protected-vault"
+PROTECTED = "protected-vault"
 """A record that exists once a vault's mount has purge protection, so that the core need not parse its settings."""
 
 AZURE_VAULT = Boolean(
@@ -42,10 +42,15 @@ async def change_settings(ctx: HandlerContext, view: StorageView, before: Settin
                 "a local mount cannot be part of an Azure vault, because another cluster could disable it without"
                 " seeing its data: use a replicated mount, with a paths filter if necessary"
             )
-    if after.azure_vault and after.purge_protection and not await is_protected_vault(view):
-        view.put(_PROTECTED, b"\x01")
+    await mark_protected(view, after)
+
+
+async def mark_protected(view: StorageView, settings: Settings) -> None:
+    """Mark the mount if its settings protect it from removal."""
+    if settings.azure_vault and settings.purge_protection and not await is_protected_vault(view):
+        view.put(PROTECTED, b"\x01")
 
 
 async def is_protected_vault(view: StorageView) -> bool:
     """Return whether the mount is part of an Azure vault and has purge protection."""
-    return await view.get(_PROTECTED) is not None
+    return await view.get(PROTECTED) is not None

@@ -8,6 +8,7 @@ import msgspec
 
 from holdfast.core.plugin.fields import Boolean, Integer
 from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT, change_settings
+from holdfast.core.plugin.helpers.protected_settings import settings_rule
 from holdfast.core.plugin.internal.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition
@@ -85,6 +86,9 @@ def decode_rules(record: bytes | None) -> Rules:
     """Parse a mount's soft delete settings. Raise BadRecord if they are malformed."""
     return decode_record(record, Rules, "a mount's soft delete settings") or Rules()
 
+
+SETTINGS_RULE = settings_rule(PATH, decode_rules, window_field="days")
+"""The merge rule for engines with soft delete."""
 
 RULES_PATH = PathSpec(
     PATH,

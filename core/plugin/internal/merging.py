@@ -1,4 +1,4 @@
-"""Lets a plugin declare how its keys are merged with those of another history. See `core/merge/DESIGN.md`.
+"""Lets a plugin declare how its objects are merged with those of another history. See `core/merge/DESIGN.md`.
 
 A plugin declares `merge_rules`. `unsent apply` and `snapshot repair` run the same rules, and permit different steps.
 """
@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Any
 
 from msgspec import UNSET, UnsetType
 
@@ -34,7 +35,7 @@ class Step(enum.StrEnum):
     """What a merge can do. No step replaces key material."""
 
     ADOPT = enum.auto()
-    """Add a key or versions that only the other history has."""
+    """Add an object or versions that only the other history has, or take a change that undoes nothing."""
     RECOVER = enum.auto()
     """Store the other history's key disabled and under a new name, because it collides with the serving one."""
     RETIRE = enum.auto()
@@ -71,6 +72,10 @@ class MergeContext:
     after_restore: bool
     synced: datetime | None = None
     """Until when the promoted cluster received the object's mount. None if it never did, and after a restore."""
+    is_new: Callable[[str], bool] = lambda _path: False
+    """Returns whether the serving history is known never to have received the record at a path."""
+    mount_options: Mapping[str, str] = field(default_factory=dict)
+    """Those of the serving mount, after a failover."""
     permitted: Collection[Step] = ()
     completed: Collection[Step] = ()
     """The steps of earlier runs. They are not repeated, even if their effect was undone since."""
@@ -97,6 +102,17 @@ class Merge(Histories):
             return False
         self.proposed.append((step, detail))
         return step in self.context.permitted
+
+    def is_new(self, path: str, created: datetime | None = None) -> bool:
+        """Return whether the serving history is known never to have received an object, given its main record."""
+        synced = self.context.synced
+        return self.context.is_new(path) or (created is not None and synced is not None and created >= synced)
+
+    def propose_creation(self, *, is_new: bool) -> bool:
+        """Propose to add an object that the serving history lacks."""
+        if is_new:
+            return self.propose(Step.ADOPT, "it was created")
+        return self.propose(Step.CONFIGURE, "the primary may have deleted it on purpose")
 
     def is_from_before_fork(self, created: datetime | UnsetType) -> bool:
         """Return whether the other history is known to have had a serving key with this creation time."""
@@ -148,6 +164,12 @@ class ChangedObject:
     """Becomes `Merge.changed`. A restore keeps nothing else of the replaced state."""
     is_choice: bool = False
     """Whether it resolves another unsent change, and so is listed and applied only by its exact path."""
+    is_deletion: bool = False
+    """Whether the other history removed it. Deletions are applied first, because they free names."""
+    summary: Mapping[str, Any] | None = None
+    """Describes a secret in `unsent list`. Its main record is then the first of `records`."""
+    read: Callable[[], dict[str, Any]] | None = None
+    """Returns the response of `unsent read`."""
 
 
 Split = Callable[[Histories], AsyncIterator[ChangedObject]]
@@ -172,6 +194,10 @@ class MergeRule:
     """Whether `unsent apply` copies even the owned records, unless `protects` objects."""
     retires_unforced: bool = False
     """Whether `Step.RETIRE` cannot undo a change of the serving history."""
+    marks_adoption: bool = True
+    """False if the rule itself can tell that the serving history has removed what was adopted."""
+    shares_batches: bool = False
+    """Whether several objects may be written in one batch. `merge` must then list nothing."""
     after_failover: bool = True
     after_restore: bool = True
 

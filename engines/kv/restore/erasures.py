@@ -115,6 +115,11 @@ async def find_logs(view_of: Callable[[str], StorageView], scope: Scope, disable
     return views
 
 
+def bucket_path(path: str) -> str:
+    """Return the storage key of the record that has a path's erasures."""
+    return _locate(path)[0]
+
+
 def _locate(path: str) -> tuple[str, str]:
     """Return the storage key of a path's bucket, and the path's name in it."""
     digest = hashlib.sha256(path.encode()).hexdigest()

@@ -4,8 +4,15 @@ See `core/merge/DESIGN.md`.
 """
 
 from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
+from holdfast.core.plugin.helpers.soft_delete import SETTINGS_RULE
 from holdfast.engines.pki.merging.issuers import ISSUERS
 from holdfast.engines.pki.merging.managed import MANAGED_CERTIFICATES
 from holdfast.engines.pki.merging.revocations import REVOCATIONS
 
-MERGE_RULES = (REVOCATIONS, ISSUERS, MANAGED_CERTIFICATES, mount_key_rule("backup-key", "managed/backup"))
+MERGE_RULES = (
+    REVOCATIONS,
+    ISSUERS,
+    MANAGED_CERTIFICATES,
+    SETTINGS_RULE,
+    mount_key_rule("backup-key", "managed/backup"),
+)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from datetime import datetime
 from functools import partial
 
 from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.identity.merging import ENTITIES, GROUPS
 from holdfast.core.identity.mfa.merging import MFA_KEYS
 from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
@@ -17,28 +19,37 @@ from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
+from holdfast.core.network.merging import NETWORK_RULES
 from holdfast.core.plugin import obligations
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.internal.merging import MergeContext
+from holdfast.core.plugin.internal.merging import ChangedObject, MergeContext, MergeRule
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.records import decoded
 from holdfast.core.restore.records import Declarations, MountRef
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
-from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.server.replication.unsent import credentials, tables
-from holdfast.server.replication.unsent.azure_vault import keep_vault_settings
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
 from holdfast.server.replication.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.server.replication.unsent.retained import Retained
-from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
 from holdfast.storage.transaction import Transaction
 
 Planner = Callable[[Transaction], Awaitable[Plan | None]]
+ObjectPlanner = Callable[[Transaction, Mapping[str, str] | None], Awaitable[Plan | None]]
 
 _AREA = re.compile(r"((?:shared|local)/(?:ns/([^/]+)/)?(?:core/)?(mount/[^/]+|[^/]+))(?:/(.*))?", re.DOTALL)
 """A storage path: its area (a mount, or a part of the core), namespace id, area name, and the path within the area."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class UnsentSecret:
+    """A secret that can be read without applying it. path: its API path."""
+
+    path: str
+    changed: ChangedObject
+    revision: int
+    epoch: str
 
 
 class Catalog:
@@ -83,20 +94,25 @@ class Catalog:
                     found[uuid] = MountTable.decode(stored)
                     self._mounts |= {mount.uuid: (path, mount) for path, mount in found[uuid].mounts.items()}
 
-    def secrets(self) -> Iterator[tuple[str, RetainedSecret]]:
-        """The KV secrets whose write or deletion never reached the promoted cluster, by API path."""
+    async def secrets(self, txn: Transaction) -> AsyncIterator[UnsentSecret]:
+        """Yield the secrets whose change never reached the promoted cluster."""
         for (area, namespace, name), paths in self._areas.items():
-            if self._is_kv(name):
-                yield from self._secrets(area, self._scope(namespace), name, paths)
+            scope = self._scope(namespace)
+            if rules := self._secret_rules(area, scope, name):
+                async for _, changed in self._merged(area, scope, name, paths, rules).split(txn):
+                    if (main := next(iter(changed.records), None)) is not None:
+                        revision = self._retained.entries[f"{area}/{main}"].revision
+                        path = self._mount_path(scope, name) + changed.path
+                        yield UnsentSecret(path=path, changed=changed, revision=revision, epoch=self._retained.epoch)
 
     def count_other_records(self) -> int:
-        """Return the number of unreplicated writes that are neither metadata nor versions of KV secrets."""
-        return sum(
-            self._retained.entries[f"{area}/{path}" if path else area].ciphertext is not None
-            for (area, _, name), paths in self._areas.items()
-            for path in paths
-            if not (self._is_kv(name) and (path.startswith((META, "versions/")) or DEADLINES.owns(path)))
-        )
+        """Return the number of unreplicated writes that are not part of a secret."""
+        count = 0
+        for (area, namespace, name), paths in self._areas.items():
+            rules = self._secret_rules(area, self._scope(namespace), name)
+            others = (f"{area}/{path}" if path else area for path in paths if not any(r.owns(path) for r in rules))
+            count += sum(self._retained.entries[path].ciphertext is not None for path in others)
+        return count
 
     async def changes(self, txn: Transaction) -> list[Change]:
         """All unreplicated changes. Namespaces and mounts come first, because the others depend on them.
@@ -108,8 +124,8 @@ class Catalog:
             scope = self._scope(namespace)
             if name.startswith("mount/"):
                 found += [change async for change in self._of_mount(area, scope, name, paths, txn)]
-            elif name == "identity":
-                found += [change async for change in self._of_identity(area, scope, paths, txn)]
+            elif name in _CORE_STORES:
+                found += [change async for change in self._of_store(area, scope, name, paths, txn)]
             elif name == "token":
                 found += await self._of_tokens(area, scope, paths, txn)
             elif name == "lease":
@@ -118,7 +134,7 @@ class Catalog:
                 found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
             elif name not in (MOUNTS_NAME, TABLE_NAME, "versions"):  # the last is the history of node versions
                 found += self._of_core(area, scope, name, paths)
-        found.sort(key=lambda change: (not change.orphans, change.path))
+        found.sort(key=lambda change: (not change.orphans, not change.is_deletion, change.path))
         return [*self._of_namespaces(), *self._of_mount_tables(), *found]
 
     def _scope(self, uuid: str) -> Scope:
@@ -132,8 +148,32 @@ class Catalog:
         known = self._mounts.get(name.removeprefix("mount/"))
         return "" if known is None else known[1].type
 
-    def _is_kv(self, name: str) -> bool:
-        return self._mount_type(name) == "kv"
+    def _rules(self, area: str, scope: Scope, name: str) -> list[MergeRule]:
+        """Return the merge rules of a mount."""
+        uuid = name.removeprefix("mount/")
+        kind = self._mounts[uuid][1].kind if uuid in self._mounts else Kind.SECRET
+        mount_path = self._mount_path(scope, name)
+        hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
+        rules = list(hooks.merge_rules)
+        tenant = Tenant(scope.path, mount_path.removeprefix(scope.path))
+        unowned = [one for one in hooks.external_state.rotated if not any(one.path in rule.owned for rule in rules)]
+        return rules + [keep_later_passwords(one, uuid, tenant) for one in unowned]
+
+    def _secret_rules(self, area: str, scope: Scope, name: str) -> list[MergeRule]:
+        return [rule for rule in self._rules(area, scope, name) if rule.kind == "secret"]
+
+    def _merged(self, area: str, scope: Scope, name: str, paths: list[str], rules: Sequence[MergeRule]) -> MergedArea:
+        uuid = name.removeprefix("mount/")
+        is_new = self._is_new_namespace(scope)
+        is_removed = self._namespaces is not None and scope != ROOT and scope.path not in self._namespaces.by_path
+        if uuid in self._mounts:
+            is_new = self._retained.never_replicated(datetime.fromisoformat(self._mounts[uuid][1].created))
+            table = self._retained_tables.get(scope.uuid)
+            is_removed |= table is not None and tables.find_mount(table, uuid) is None
+        return MergedArea(self._retained, area, paths, rules, self._context, is_new=is_new, is_removed=is_removed)
+
+    def _is_new_namespace(self, scope: Scope) -> bool:
+        return self._retained.is_new(scope.shared(MOUNTS_NAME)) and scope != ROOT
 
     def _change(self, path: str, kind: str, plan: Planner) -> Change:
         return Change(path, kind, self._retained.epoch, plan)
@@ -168,65 +208,51 @@ class Catalog:
                 plan = partial(tables.plan_mount, self._retained, scope, table, uuid)
                 yield self._change(scope.path + api_path.removesuffix("/"), "mount", plan)
 
-    def _secrets(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[tuple[str, RetainedSecret]]:
-        mount_path = self._mount_path(scope, name)
-        for secret_name in (path.removeprefix(META) for path in paths if path.startswith(META)):
-            yield mount_path + secret_name, RetainedSecret(self._retained, f"{area}/", secret_name)
-
     async def _of_mount(
         self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction
     ) -> AsyncIterator[Change]:
         """Group a mount's unreplicated records into changes that can be re-applied independently.
 
-        Each KV secret, and each object of a merge rule, is one change. All other records form a single change, because
-        only the engine knows how they relate.
+        Each object of a merge rule is one change. All other records form a single change, because only the engine knows
+        how they relate.
         """
         uuid = name.removeprefix("mount/")
-        if self._is_kv(name):
-            owners: set[str] = set()
-            guarded = any(path.startswith(("policy/", "rotation/")) for path in paths)
-            for api_path, secret in self._secrets(area, scope, name, paths):
-                if guarded and (metadata := secret.metadata) is not None:
-                    owners.add(metadata.id)
-                yield self._change(api_path, "secret", partial(self._plan_secret, scope, uuid, secret))
-            deleted = {path for path in paths if self._retained.entries[f"{area}/{path}"].ciphertext is None}
-            paths = [path for path in paths if not belongs_to_a_secret(path, owners, deleted=path in deleted)]
         mount_path = self._mount_path(scope, name)
         for path in paths:
             if path.startswith(f"{obligations.FOLDER}/") and await _present_mount(txn, scope, uuid) is None:
                 report = partial(self._plan_stranded, scope, uuid, f"{area}/{path}")
                 yield self._change(f"{mount_path}{path.removeprefix('~')}/object", "obligation", report)
-        kind = self._mounts[uuid][1].kind if uuid in self._mounts else Kind.SECRET
-        hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
-        rules = list(hooks.merge_rules)
-        if not self._is_kv(name):
-            tenant = Tenant(scope.path, mount_path.removeprefix(scope.path))
-            rules += [keep_later_passwords(one, uuid, tenant) for one in hooks.external_state.rotated]
-        merged = MergedArea(self._retained, area, paths, rules, self._context)
-        yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged.plan_other_records))
+        merged = self._merged(area, scope, name, paths, self._rules(area, scope, name))
+        yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged))
         async for rule, changed in merged.split(txn):
-            plan = partial(self._plan_engine, scope, uuid, partial(merged.plan_object, rule, changed))
-            yield replace(self._change(mount_path + changed.path, rule.kind, plan), is_choice=changed.is_choice)
+            plan = partial(self._plan_object, scope, uuid, partial(merged.plan_object, rule, changed))
+            yield self._of_object(mount_path, rule, changed, plan)
 
-    async def _of_identity(self, area: str, scope: Scope, paths: list[str], txn: Transaction) -> AsyncIterator[Change]:
-        base = f"{scope.path}identity/"
-        merged = MergedArea(self._retained, area, paths, (NAMED_KEYS, CLIENTS, MFA_KEYS), self._context)
-        yield self._change(base, "identity", partial(self._plan_in_namespace, scope, merged.plan_other_records))
+    async def _of_store(
+        self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction
+    ) -> AsyncIterator[Change]:
+        """Group the records of a part of the core that has merge rules."""
+        kind, api_path, rules = _CORE_STORES[name]
+        base = scope.path + api_path
+        merged = self._merged(area, scope, name, paths, rules)
+        yield self._change(base, kind, partial(self._plan_in_namespace, scope, merged.plan_other_records))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_in_namespace, scope, partial(merged.plan_object, rule, changed))
-            yield self._change(base + changed.path, rule.kind, plan)
+            yield self._of_object(base, rule, changed, plan)
 
-    async def _plan_secret(self, scope: Scope, uuid: str, secret: RetainedSecret, txn: Transaction) -> Plan | None:
-        mount = await _present_mount(txn, scope, uuid)
-        plan = await secret.plan(txn, self._now, versioned=mount is None or mount.options.get("version") != "1")
-        return _require(plan, "mount", present=mount is not None)
+    def _of_object(self, base: str, rule: MergeRule, changed: ChangedObject, plan: Planner) -> Change:
+        change = self._change(base + changed.path, rule.kind, plan)
+        return replace(change, is_choice=changed.is_choice, is_deletion=changed.is_deletion)
 
-    async def _plan_engine(self, scope: Scope, uuid: str, planner: Planner, txn: Transaction) -> Plan | None:
+    async def _plan_engine(self, scope: Scope, uuid: str, merged: MergedArea, txn: Transaction) -> Plan | None:
         mount = await _present_mount(txn, scope, uuid)
-        plan = await planner(txn)
-        if mount is not None and plan is not None:
-            plan = await keep_vault_settings(plan, txn, scope, mount)
-        return _require(plan, "mount", present=mount is not None)
+        return _require(await merged.plan_other_records(txn), "mount", present=mount is not None)
+
+    async def _plan_object(self, scope: Scope, uuid: str, planner: ObjectPlanner, txn: Transaction) -> Plan | None:
+        mount = await _present_mount(txn, scope, uuid)
+        return _require(
+            await planner(txn, None if mount is None else mount.options), "mount", present=mount is not None
+        )
 
     async def _plan_stranded(self, scope: Scope, uuid: str, path: str, txn: Transaction) -> Plan | None:
         """Name the object of an obligation for which the primary has no credentials, or even a mount type."""
@@ -305,9 +331,19 @@ class Catalog:
         for path in paths:
             groups[api_path.format(path=path, first=path.partition("/")[0])].append(path)
         for group, members in groups.items():
-            plan = partial(self._plan_in_namespace, scope, self._records(area, members))
-            yield self._change(scope.path + group, kind, plan)
+            records = self._records(area, members)
+            if name not in _OF_TOKENS:
+                records = self._merged(area, scope, name, members, ()).plan_other_records
+            yield self._change(scope.path + group, kind, partial(self._plan_in_namespace, scope, records))
 
+
+_CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
+    "identity": ("identity", "identity/", (ENTITIES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS)),
+    "network": ("system", "sys/network-rules/", (NETWORK_RULES,)),
+}
+
+_OF_TOKENS = ("cubbyhole", "wrapping", "identity-site")
+"""The areas whose records have no effect without their token or alias, so that adding one revives nothing."""
 
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),

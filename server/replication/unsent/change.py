@@ -30,6 +30,7 @@ class Plan:
     edit: further writes, made through the transaction.
     records: the records of a change that has several, for display.
     pages: for a merge, the writes of the permitted steps, which apply despite `conflict` and `blocked`.
+    shares_batch: whether its only page may be committed together with other changes.
     """
 
     action: Action
@@ -39,6 +40,7 @@ class Plan:
     edit: Callable[[Transaction], Awaitable[None]] | None = None
     records: Mapping[str, Action] = field(default_factory=dict)
     pages: Sequence[Page] | None = None
+    shares_batch: bool = False
 
     def put(self, path: str, value: bytes) -> None:
         """Add a write to the plan for re-applying an unreplicated change."""
@@ -62,6 +64,7 @@ class Change:
     plan: returns how to re-apply it, or None if the present state already includes the change.
     orphans: whether it detaches a token from its parent.
     is_choice: whether only its exact path selects it.
+    is_deletion: whether it frees a name that another change may need.
     """
 
     path: str
@@ -70,6 +73,7 @@ class Change:
     plan: Callable[[Transaction], Awaitable[Plan | None]]
     orphans: bool = False
     is_choice: bool = False
+    is_deletion: bool = False
 
     def is_selected(self, prefix: str) -> bool:
         """Return whether a path selects this change. prefix: empty, or with a final "/"."""
@@ -77,12 +81,15 @@ class Change:
         return path == prefix if self.is_choice else path.startswith(prefix)
 
 
-async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:
+async def plan_records(
+    retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction, is_new: Callable[[str], bool] | None = None
+) -> Plan | None:
     """Plan to re-apply unreplicated records unchanged, in the order in which they were written.
 
     Replacing any record is a possible conflict. Revisions prove nothing: a promotion re-encrypts every record, and a
     rebuilt or unrelated primary counts them again.
     prefix: omitted from the records' displayed names.
+    is_new: returns whether the primary never received the record at a storage path. Adding any other is a conflict.
     """
     plan = Plan("write")
     records: dict[str, Action] = {}
@@ -96,6 +103,8 @@ async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], tx
     revisions = txn.revisions
     if any(revisions.get(txn.physical(path), 0) for path in plan.writes):
         plan.conflict = MAYBE_CHANGED_AT_PRIMARY
+    elif is_new is not None and not all(map(is_new, plan.writes)):
+        plan.conflict = MAYBE_REMOVED_AT_PRIMARY
     if all(value is None for value in plan.writes.values()):
         plan.action = "delete"
     plan.records = records

@@ -1,9 +1,9 @@
-"""Re-applies unreplicated keys and revocations through their engine's merge rules (`core/merge/DESIGN.md`)."""
+"""Re-applies unreplicated objects through their owner's merge rules (`core/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -50,11 +50,25 @@ def keep_later_passwords(declared: RotatedRecords[Any], mount_uuid: str, tenant:
 
 
 class MergedArea:
-    """The unreplicated records of a mount or an identity store at the storage path `area`."""
+    """The unreplicated records of a mount or a part of the core at the storage path `area`.
+
+    is_new: whether the mount or namespace was created too late to reach the promoted cluster.
+    is_removed: whether this cluster removed the mount or namespace, so that a deletion may be only a part of that.
+    """
 
     def __init__(
-        self, retained: Retained, area: str, paths: Sequence[str], rules: Sequence[MergeRule], context: MergeContext
+        self,
+        retained: Retained,
+        area: str,
+        paths: Sequence[str],
+        rules: Sequence[MergeRule],
+        context: MergeContext,
+        *,
+        is_new: bool,
+        is_removed: bool,
     ) -> None:
+        self._is_new_area = is_new
+        self._is_removed = is_removed
         self._retained = retained
         self._area = area
         self._rules = [rule for rule in rules if rule.after_failover]
@@ -63,6 +77,12 @@ class MergedArea:
 
     async def _decrypt(self) -> Records:
         return {path: self._retained.value(f"{self._area}/{path}") async for path in paced(self._paths)}
+
+    def _is_new(self, storage_path: str) -> bool:
+        return self._is_new_area or self._retained.is_new(storage_path)
+
+    def _locate(self, path: str) -> str:
+        return f"{self._area}/{path}" if path else self._area
 
     def _synced(self) -> datetime | None:
         fork = self._retained.fork
@@ -90,19 +110,27 @@ class MergedArea:
         """Plan to copy the records that no rule merges."""
         owners = [rule for rule in self._rules if not rule.copies_unprotected]
         paths = [path for path in self._paths if not any(rule.owns(path) for rule in owners)]
-        for protects in (rule.protects for rule in self._rules if rule.protects is not None):
+        for protects in (rule.protects for rule in self._rules if rule.protects is not None and paths):
             histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
             paths = [path async for path in paced(paths) if not await protects(histories, path)]
-        return await plan_records(self._retained, f"{self._area}/", [f"{self._area}/{path}" for path in paths], txn)
+        stored = [self._locate(path) for path in paths]
+        return await plan_records(self._retained, f"{self._area}/", stored, txn, self._is_new)
 
-    async def plan_object(self, rule: MergeRule, changed: ChangedObject, txn: Transaction) -> Plan | None:
-        """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
+    def _markers(self, changed: ChangedObject) -> dict[Step, str]:
         unsent = sorted(item for item in changed.records.items() if item[0] != COMPARED)
         digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, unsent))).hexdigest()
-        markers = {step: f"{self._area}/{_COMPLETED}/{digest[:32]}-{step}" for step in _ONCE}
+        return {step: f"{self._area}/{_COMPLETED}/{digest[:32]}-{step}" for step in _ONCE}
+
+    async def plan_object(
+        self, rule: MergeRule, changed: ChangedObject, txn: Transaction, mount_options: Mapping[str, str] | None = None
+    ) -> Plan | None:
+        """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
+        markers = self._markers(changed) if rule.marks_adoption else {}
         context = replace(
             self._context,
             synced=self._synced(),
+            is_new=lambda path: self._is_new(self._locate(path)),
+            mount_options=mount_options or {},
             permitted={*self._context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
             completed=[step for step, path in markers.items() if await txn.get(path) is not None],
         )
@@ -110,8 +138,10 @@ class MergedArea:
         steps = {step for step, _ in (*merged.taken, *merged.remaining)}
         if not steps:
             return None
-        plan = Plan("write", pages=merged.pages)
-        if steps == {Step.RETIRE}:
+        if changed.is_deletion and self._is_removed and merged.taken and Step.RETIRE not in context.permitted:
+            return Plan("delete", conflict="its mount or namespace was removed, and it may have been deleted with that")
+        plan = Plan("write", pages=merged.pages, shares_batch=rule.shares_batches and len(merged.pages) == 1)
+        if changed.is_deletion or steps == {Step.RETIRE}:
             plan.action = "revoke" if rule.retires_unforced else "delete"
         for step, _ in merged.taken:
             if step in markers:

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from holdfast.cluster.replication.epochs import Fork
+from holdfast.cluster.replication.epochs import ALL_SHARED, Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.proto.errors import Corruption
 from holdfast.storage.barrier import Barrier
@@ -41,6 +41,8 @@ class Retained:
     epoch: str
     fork: Fork
     entries: dict[str, Entry] = field(default_factory=dict, repr=False)
+    created: set[bytes] = field(default_factory=set, repr=False)
+    """The keys of the records that are known not to have existed at some time after the fork."""
 
     def value(self, path: str) -> bytes | None:
         """Return the plaintext of the unreplicated write at a storage path; None for a deletion, or if
@@ -48,6 +50,16 @@ class Retained:
         """
         entry = self.entries.get(path)
         return None if entry is None else entry.value
+
+    def is_new(self, path: str) -> bool:
+        """Return whether the promoted cluster is known never to have received the record at a storage path."""
+        entry = self.entries.get(path)
+        if entry is None:
+            return False
+        # ALL_SHARED stands for gaps that are unknown.
+        return entry.key in self.created or any(
+            entry.key.startswith(gap) for gap in self.fork.gaps if gap not in ALL_SHARED
+        )
 
     def since_promotion(self, moment: datetime | None) -> bool:
         """Whether a time is after the promotion. True for every time if the time of the promotion is unknown."""
@@ -73,7 +85,9 @@ async def open_retained(
             if part.keyring not in barriers:
                 barriers[part.keyring] = Barrier(open_keyring(part.keyring), bytes)
             barrier, fork = barriers[part.keyring], part.fork or _UNKNOWN_FORK
-            entries = by_fork.setdefault((part.epoch, fork, part.digest), Retained(part.epoch, fork)).entries
+            retained = by_fork.setdefault((part.epoch, fork, part.digest), Retained(part.epoch, fork))
+            retained.created.update(part.created)
+            entries = retained.entries
             for key, stored in part.records:
                 revision = int.from_bytes(stored[:_REVISION_BYTES], "big")
                 entries[_path(barrier, key)] = Entry(key, revision, stored[_REVISION_BYTES:], barrier)

@@ -14,7 +14,6 @@ from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
-from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound
@@ -95,16 +94,10 @@ class UnsentChanges:
         """
         async with self._catalogs() as catalogs:
             secrets = [
-                {
-                    "path": path,
-                    "version": metadata.newest,
-                    "updated": rfc3339(metadata.updated),
-                    "revision": secret.revision,
-                    "epoch": secret.retained.epoch,
-                }
+                {"path": secret.path, **secret.changed.summary, "revision": secret.revision, "epoch": secret.epoch}
                 for catalog in catalogs
-                for path, secret in catalog.secrets()
-                if (metadata := secret.metadata) is not None
+                async for secret in catalog.secrets(self._begin())
+                if secret.changed.summary is not None
             ]
             return {"secrets": secrets, "other_records": sum(catalog.count_other_records() for catalog in catalogs)}
 
@@ -129,9 +122,9 @@ class UnsentChanges:
         """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound."""
         async with self._catalogs() as catalogs:
             for catalog in reversed(catalogs):
-                for secret_path, secret in catalog.secrets():
-                    if secret_path == path:
-                        return secret.read()
+                async for secret in catalog.secrets(self._begin()):
+                    if secret.path == path and secret.changed.read is not None:
+                        return secret.changed.read() | {"epoch": secret.epoch}
         raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
 
     async def check_may_recover(self) -> None:
@@ -176,12 +169,18 @@ class UnsentChanges:
             await throttle(handled + 1)
             plan = await change.plan(txn)
             if plan is not None and plan.pages:
-                if txn.writes:
+                if txn.writes and (not plan.shares_batch or txn.written_bytes + plan.pages[0].size > BATCH_BYTES):
                     break
-                if not await self._commit_merge(plan, txn):
-                    return 0
-                txn = self._begin()
-                result.applied.append(_describe(change, replace(plan, conflict="", blocked="")))
+                description = _describe(change, replace(plan, conflict="", blocked=""))
+                if plan.shares_batch:
+                    if not await plan.pages[0].write(txn):
+                        return 0
+                    applied.append(description)
+                else:
+                    if not await self._commit_merge(plan, txn):
+                        return 0
+                    txn = self._begin()
+                    result.applied.append(description)
                 if plan.blocked or plan.conflict:
                     skipped.append(_describe(change, plan))
             elif plan is not None and (plan.blocked or (plan.conflict and not force)):

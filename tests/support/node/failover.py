@@ -17,6 +17,7 @@ from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.restore.records import Declarations
+from holdfast.engines.kv import KvEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.totp import TotpEngine
@@ -44,6 +45,8 @@ class Failover:
 
     def __init__(self, london: CoreNode, *engines: Any) -> None:
         self.london = london
+        self.knows_creations = True
+        """False for changes that were retained below feature level 7."""
         self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
         self.paris = CoreNode(
             keyring=Keyring.unwrap(self.keyring, ROOT_KEY),
@@ -82,7 +85,8 @@ class Failover:
             if record.revision > fork.after or key.startswith(fork.gaps)
         ]
         deletions = tuple(Deletion(key, fork.after + 1) for key in self.before - records.keys())
-        return [*parts, UnsentPart("london", 0, self.keyring, (), deletions, fork)]
+        created = tuple(records.keys() - self.before) if self.knows_creations else ()
+        return [*parts, UnsentPart("london", 0, self.keyring, (), deletions, fork, created=created)]
 
     @property
     def unsent(self) -> UnsentChanges:
@@ -94,7 +98,7 @@ class Failover:
             now=self.paris.runtime.now,
             random_bytes=secrets.token_bytes,
             plugins=Declarations(
-                {engine.type: engine for engine in self.paris.engines},
+                {engine.type: engine for engine in (KvEngine(), *self.paris.engines)},
                 {method.type: method for method in (ApproleMethod(), *create_methods())},
             ),
         )

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from support.virtual.ledger_sim.objects import Accounts
 from support.virtual.replication_sim.database import PLUGIN, Database
 from support.virtual.replication_sim.environment import Trace, Violation
 from support.virtual.replication_sim.world import BaseWorld, NotApplicable
@@ -72,9 +73,18 @@ class World(BaseWorld):
         self.entries: list[Entry] = []
         self.retired: set[str] = set()
         """The keys and the material that anyone has retired, in any history."""
+        passwords: dict[str, str] = {}
+        self.accounts = {cluster.name: Accounts(passwords) for cluster in self.clusters}
+        """The database of KV's rotators."""
         database = partial(DatabaseEngine, Connections({PLUGIN: self.database}))
         for cluster in self.clusters:
-            cluster.engines = (KvEngine, TransitEngine, TransformEngine, PkiEngine, database)
+            cluster.engines = (
+                partial(KvEngine, self.accounts[cluster.name]),
+                TransitEngine,
+                TransformEngine,
+                PkiEngine,
+                database,
+            )
 
     def add(self, entry: Entry) -> Entry:
         self.trace.add(f"  {entry} is received")

@@ -11,6 +11,7 @@ from unittest import mock
 from support.virtual.ledger_sim import steps
 from support.virtual.ledger_sim.interruptions import run_command
 from support.virtual.ledger_sim.ledger import World
+from support.virtual.ledger_sim.pairs import Pairs
 from support.virtual.replication_sim.environment import Violation
 from support.virtual.replication_sim.runner import Result, simulate
 from support.virtual.restored_sites import REPAIR, read, repair, restore, save
@@ -86,22 +87,27 @@ async def _differences(world: World, site: Site) -> list[dict[str, Any]]:
 
 async def _fail_over(world: World, london: Site) -> Site:
     paris = Site(world.clusters[1], await world.clusters[1].initialize(), {})
+    pairs = Pairs(world)
+    await pairs.create(london)
     await paris.follow(london)
     await asyncio.sleep(1)
     london.disconnect(paris)
     world.trace.add("the link is cut")
     await steps.work(world, london)
+    await pairs.change(london)
     await paris.recover(f"{DR}/secondary/promote", force=True)
     await asyncio.sleep(2)
     await steps.work(world, paris)
     if world.chance(0.5):
         await steps.rotate_password(world, paris)
+    await pairs.change(paris)
     world.network.cut.clear()
     await london.until(lambda status: status["mode"] == "secondary" and status["whole"])
     world.counts["failovers"] += 1
     await world.check(paris, told={change["path"] for change in await _unsent(world, london)})
     serving = [entry for entry in await world.working(paris) if world.should_work(entry)]
     await run_command(world, partial(london.write, UNSENT), paris, london)
+    await pairs.check_and_force(london, paris)
     for mount in ("transit", "transform", "pki"):
         await run_command(world, partial(london.write, UNSENT, path=mount, force=True), paris, london)
     for entry in serving:

@@ -152,7 +152,7 @@ async def test_secrets_unrecoverable_from_history_are_reported() -> None:
         await rig.write(f"secret/metadata/{name}", {"custom_metadata": {"a": "b"}})
     results = await restore(rig, "secret/", at, preview=True)
     assert "custom metadata" in results["secret/tagged"]["notes"][0]
-    assert "stage labels" in results["secret/pending"]["notes"][1]
+    assert results["secret/pending"]["from_version"] == 1
     assert await outcomes(rig, "secret/", at) == {
         "pruned": "HISTORY_GONE",
         "destroyed": "DESTROYED",

@@ -345,3 +345,23 @@ async def test_rotator_receives_no_other_secret_from_kv_version_1() -> None:
     await rig.ask("update", "old/rotation/app", {"known_as": f"{arn}app-{arn_suffix('')}", "immediately": False})
     with pytest.raises(InvalidArgument, match="known_as"):
         await rig.ask("update", "old/rotation/app", {"known_as": f"{arn}admin-{arn_suffix('')}"})
+
+
+async def test_binary_value_is_not_rotated_into_text() -> None:
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "old"})
+    await rig.ask("update", "secret/rotation/app", {"after_days": 1, "immediately": False})
+    await rig.ask("update", "secret/data/app", {"binary": "AAE="})
+    await rig.jobs.run_periodic(after_s=DAY_S + 20)
+    assert "binary" in (await rig.ask("read", "secret/rotation/app"))["problem"]
+    with pytest.raises(FailedPrecondition, match="binary"):
+        await rig.ask("update", "secret/rotation/app")
+
+
+async def test_rotation_keeps_the_content_type() -> None:
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "old", "content_type": "text/plain"})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    versions = (await rig.ask("read", "secret/metadata/app", {"details": True}))["versions"]
+    assert [version["content_type"] for version in versions] == ["text/plain"] * 2

@@ -259,3 +259,11 @@ async def test_following_a_key_bypasses_no_network_rule(path: str) -> None:
     await node.ask("read", "secret/data/app", remote_address=ADDRESS)
     with pytest.raises(PermissionDenied):
         await node.ask("read", "secret/data/app", remote_address="192.0.2.1:1000")
+
+
+async def test_setting_the_key_again_reencrypts_with_its_latest_version() -> None:
+    node = await new_node()
+    await node.ask("update", "transit/keys/old/rotate")
+    await node.ask("update", "secret/metadata/app", {"key": "transit/old"})
+    await node.ask("update", "transit/keys/old/config", {"min_decryption_version": 2})
+    assert await read_app_secret(node) == {"value": "one"}

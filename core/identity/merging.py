@@ -1,0 +1,190 @@
+"""Merges the entities and groups of a former primary (`core/merge/DESIGN.md`).
+
+The indexes are never copied. Their changes only show which aliases and memberships the other history changed.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
+from holdfast.core.identity.records import Alias, Entity, Group, with_former_names
+from holdfast.core.plugin import FeatureLevel
+from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.names import paced, scan
+from holdfast.proto.errors import FailedPrecondition
+
+_DIFFERS = "the primary has another version, which may be newer"
+_DELETED = "the primary may have changed it since"
+
+
+async def _split_entities(histories: Histories) -> AsyncIterator[ChangedObject]:
+    changed = histories.changed
+    by_entity: dict[str, dict[str, bytes | None]] = defaultdict(dict)
+    async for path, record in paced(changed.items()):
+        folder, *names = path.split("/")
+        if folder in ("entity", "entity-groups"):
+            by_entity[names[0]][path] = record
+    async for path, record in paced(changed.items()):
+        folder, *names = path.split("/")
+        if folder == "member" and names[-1] in by_entity:  # otherwise only the group was deleted
+            by_entity[names[-1]][path] = record
+    async for id_, records in paced(by_entity.items()):
+        with suppress(BadRecord):  # its merge reports that
+            for view in (histories.serving, histories.other):
+                entity = await Directory(view).entity(id_)
+                paths = [f"alias/{alias.id}" for alias in entity.aliases] if entity else []
+                records.update({path: changed[path] for path in paths if path in changed})
+        is_deletion = histories.is_deleted(f"entity/{id_}")
+        yield ChangedObject(name=id_, path=f"entity/id/{id_}", records=records, is_deletion=is_deletion)
+
+
+async def _merge_entity(merge: Merge) -> None:
+    directory = Directory(merge.serving)
+    path = f"entity/{merge.name}"
+    serving = await directory.entity(merge.name)
+    other = await Directory(merge.other).entity(merge.name)
+    if merge.is_deleted(path):
+        if serving is not None and merge.propose(Step.RETIRE, _DELETED):
+            directory.drop_entity(serving)
+    elif other is None:
+        merge.report_deleted_by_serving()
+    elif serving is None:
+        await _add_entity(merge, directory, other)
+    else:
+        merged = await _combine_entities(merge, directory, serving, other)
+        if replace(merged, updated=serving.updated) != serving and merge.propose(Step.CONFIGURE, _DIFFERS):
+            await directory.put_entity(merged, serving)
+        if merged.disabled and not other.disabled:
+            merge.propose(Step.MANUAL, "the primary has disabled it, so it stays disabled")
+
+
+async def _add_entity(merge: Merge, directory: Directory, other: Entity) -> None:
+    if await directory.moved(other.id) is not None:
+        raise FailedPrecondition("the primary has merged it into another entity: repeat the change there")
+    # A merged entity's tokens would work again.
+    is_new = merge.is_new(f"entity/{other.id}", other.created) and all(
+        merge.is_new(f"entity/{id_}") for id_ in other.merged
+    )
+    if merge.propose_creation(is_new=is_new):
+        await directory.put_entity(other)
+
+
+async def _combine_entities(merge: Merge, directory: Directory, serving: Entity, other: Entity) -> Entity:
+    """Return the other history's settings, with the aliases and memberships that either history changed."""
+    memberships = {path.split("/")[1]: record for path, record in merge.changed.items() if path.startswith("member/")}
+    joined = [id_ for id_, record in memberships.items() if record is not None and id_ not in serving.groups]
+    left = [id_ for id_, record in memberships.items() if record is None]
+    # The ID of a group that is not applied yet is ignored until then.
+    groups = (await with_groups(directory, serving, join=joined, leave=left)).groups
+    was_disabled_since = serving.disabled and serving.updated >= merge.context.forked
+    merged = replace(
+        other,
+        updated=max(serving.updated, other.updated),
+        disabled=other.disabled or was_disabled_since,
+        aliases=_combine_aliases(merge, serving, other),
+        groups=_union(groups, joined),
+        merged=_union(serving.merged, other.merged),
+        merged_names=serving.merged_names,
+        former_names=serving.former_names,
+    )
+    if await directory.feature_level() < FeatureLevel.V0_7:
+        return merged
+    known = serving.former_names or ()
+    names = [*(other.former_names or ()), *([serving.name] if serving.name != other.name else [])]
+    merged = with_former_names(merged, [name for name in names if name not in known])
+    return replace(merged, merged_names=_union(serving.merged_names or (), other.merged_names or ()) or UNSET)
+
+
+def _combine_aliases(merge: Merge, serving: Entity, other: Entity) -> tuple[Alias, ...]:
+    others = {alias.id: alias for alias in other.aliases}
+    aliases: dict[str, Alias] = {}
+    for alias in serving.aliases:
+        if alias.id in others:
+            aliases[alias.id] = max(alias, others[alias.id], key=lambda one: one.updated)
+        elif f"alias/{alias.id}" not in merge.changed:
+            aliases[alias.id] = alias
+    for alias in other.aliases:
+        if alias.id not in aliases and f"alias/{alias.id}" in merge.changed:
+            if any(one.mount_accessor == alias.mount_accessor for one in aliases.values()):
+                raise FailedPrecondition("each cluster gave it another alias of the same mount: delete the primary's")
+            aliases[alias.id] = alias
+    return tuple(aliases.values())
+
+
+def _union(first: Iterable[str], second: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys((*first, *second)))
+
+
+async def _split_groups(histories: Histories) -> AsyncIterator[ChangedObject]:
+    async for path, record in paced(histories.changed.items()):
+        if path.startswith("group/"):
+            id_ = path.removeprefix("group/")
+            yield ChangedObject(name=id_, path=f"group/id/{id_}", records={path: record}, is_deletion=record is None)
+
+
+async def _merge_group(merge: Merge) -> None:
+    directory = Directory(merge.serving)
+    serving = await directory.group(merge.name)
+    other = await Directory(merge.other).group(merge.name)
+    if other is None:
+        if serving is not None and merge.propose(Step.RETIRE, _DELETED):
+            await leave_all(directory, serving)
+            await directory.drop_group(serving)
+            directory.drop_members(serving.id, [id_ async for id_ in scan(merge.serving, f"member/{serving.id}")])
+        return
+    members = [id_ for id_ in other.members if await directory.group(id_) is not None]
+    if serving is None:
+        if merge.propose_creation(is_new=merge.is_new(f"group/{other.id}", other.created)):
+            await _store_group(directory, replace(other, members=(), parents=()), None, members)
+            await _join_new_parents(merge, directory, other)
+        return
+    merged = replace(
+        other,
+        members=serving.members,
+        parents=serving.parents,
+        updated=serving.updated,
+        modify_index=serving.modify_index,
+    )
+    if (merged != serving or set(members) != set(serving.members)) and merge.propose(Step.CONFIGURE, _DIFFERS):
+        merged = replace(merged, updated=max(serving.updated, other.updated), modify_index=serving.modify_index + 1)
+        await _store_group(directory, merged, serving, members)
+
+
+async def _store_group(directory: Directory, group: Group, before: Group | None, members: list[str]) -> None:
+    await directory.put_group(group, before)
+    await set_member_groups(directory, group, members)
+
+
+async def _join_new_parents(merge: Merge, directory: Directory, group: Group) -> None:
+    """Complete the parents that were added before this group existed. The others are changes of their own."""
+    for id_ in group.parents:
+        parent = await directory.group(id_)
+        if parent is not None and merge.is_new(f"group/{id_}", parent.created):
+            await set_member_groups(directory, parent, (*parent.members, group.id))
+
+
+ENTITIES = MergeRule(
+    kind="identity",
+    owned=("entity/", "entity-groups/", "entity-name/", "moved/", "alias/", "alias-of/", "alias-case/", "member/"),
+    split=_split_entities,
+    merge=_merge_entity,
+    shares_batches=True,
+    after_restore=False,
+)
+
+GROUPS = MergeRule(
+    kind="identity",
+    owned=("group/", "group-name/", "group-alias/", "group-alias-of/"),
+    split=_split_groups,
+    merge=_merge_group,
+    bulk=("member/",),
+    after_restore=False,
+)

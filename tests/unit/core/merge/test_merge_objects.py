@@ -1,0 +1,266 @@
+"""`unsent apply` merges secrets, settings, identities and network rules as whole objects."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+from support.node.core_node import CoreNode, run_due_work
+from support.node.failover import Failover
+from support.node.jobs import LeaderJobs
+
+from holdfast.engines.kv import KvEngine
+from holdfast.proto.errors import NotFound
+
+DENY = {"Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::000000000000:role/app"}, "Action": "*", "Resource": "*"}
+POLICY = json.dumps({"Version": "2012-10-17", "Statement": [DENY]})
+PLAIN = {"type": "kv", "options": {"version": "1"}}
+
+
+async def write(node: CoreNode, path: str, /, **data: Any) -> Any:
+    node.time += 0.01
+    return await node.ask("update", path, data)
+
+
+async def put(node: CoreNode, value: str, **parameters: Any) -> None:
+    await write(node, "secret/data/x", data={"value": value}, **parameters)
+
+
+async def get(node: CoreNode, name: str = "x", **parameters: Any) -> str:
+    return (await node.ask("read", f"secret/data/{name}", parameters))["data"]["value"]
+
+
+async def rotate_due(node: CoreNode, after_s: float = 30) -> None:
+    await LeaderJobs(node, [KvEngine()]).run_periodic(after_s=after_s)
+
+
+async def failover_with_secret() -> Failover:
+    sites = await Failover.start()
+    await write(sites.london, "secret/rotators/default", type="password")
+    await put(sites.london, "common", version_id="1" * 32)
+    return sites
+
+
+@pytest.mark.parametrize(
+    ("route", "data", "field"),
+    [
+        ("resource-policy", {"policy": POLICY}, "policy"),
+        ("metadata", {"key": "transit/a"}, "key"),
+        ("rotation", {"after_days": 30, "immediately": False}, "after_days"),
+    ],
+)
+async def test_restriction_of_a_secret_that_the_primary_wrote_is_forced(route: str, data: Any, field: str) -> None:
+    sites = await failover_with_secret()
+    await write(sites.london, "sys/mounts/transit", type="transit")
+    await write(sites.london, "transit/keys/a")
+    await sites.promote()
+    await write(sites.london, f"secret/{route}/x", **data)
+    await put(sites.paris, "paris")
+    assert await sites.listed() == {"secret/x": "write conflict"}
+    await sites.unsent.apply(force=True)
+    selector = {"details": True} if route == "metadata" else {}
+    assert (await sites.paris.ask("read", f"secret/{route}/x", selector))[field] == data[field]
+    assert [await get(sites.paris), await get(sites.paris, version=1)] == ["paris", "common"]
+    assert await sites.listed() == {}
+
+
+async def test_value_is_not_revived_without_its_resource_policy() -> None:
+    sites = await failover_with_secret()
+    await write(sites.london, "secret/resource-policy/x", policy=POLICY)
+    await sites.promote()
+    await put(sites.london, "london")
+    await sites.paris.ask("delete", "secret/metadata/x")
+    await sites.unsent.apply(force=True)
+    assert await sites.listed() == {"secret/x": "write blocked"}
+
+
+async def test_pending_version_does_not_become_current() -> None:
+    sites = await failover_with_secret()
+    await sites.promote()
+    await put(sites.london, "untested", stages=["AWSPENDING"])
+    await put(sites.paris, "paris")
+    await sites.unsent.apply(force=True)
+    assert [await get(sites.paris), await get(sites.paris, stage="AWSPENDING")] == ["paris", "untested"]
+    assert await sites.listed() == {}
+
+
+async def test_value_that_the_primary_rotated_stays_current() -> None:
+    sites = await failover_with_secret()
+    await sites.promote()
+    await put(sites.london, "london")
+    await write(sites.paris, "secret/rotation/x")
+    await rotate_due(sites.paris)
+    rotated = await get(sites.paris)
+    await sites.unsent.apply(force=True)
+    assert [await get(sites.paris), await get(sites.paris, version=3)] == [rotated, "london"]
+    assert await sites.listed() == {"secret/x": "write blocked"}
+
+
+async def test_moved_secret_keeps_rotating() -> None:
+    sites = await failover_with_secret()
+    await write(sites.london, "secret/rotation/x", after_days=1, immediately=False)
+    await sites.promote()
+    await write(sites.london, "sys/kv/move", source="secret/x", destination="secret/y")
+    await sites.unsent.apply()
+    assert await sites.listed() == {}
+    await rotate_due(sites.paris, 86_500)
+    assert await get(sites.paris, "y") != "common"
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+async def test_restore_undoes_an_applied_change(is_forced: bool) -> None:
+    sites = await failover_with_secret()
+    await sites.promote()
+    await put(sites.london, "london")
+    if is_forced:
+        await put(sites.paris, "paris")
+    served, at = await get(sites.paris), sites.paris.runtime.now().isoformat()
+    sites.paris.time += 1
+    await sites.unsent.apply(force=is_forced)
+    assert await get(sites.paris) == "london"
+    await write(sites.paris, "sys/kv/restore", path="secret/x", at=at)
+    assert await get(sites.paris) == served
+    assert await sites.listed() == {}
+
+
+async def test_force_keeps_purge_protection_and_what_it_protects() -> None:
+    sites = await failover_with_secret()
+    await write(sites.london, "secret/config", max_versions=5)
+    await sites.promote()
+    await write(sites.london, "secret/config", max_versions=7)
+    await sites.london.ask("delete", "secret/metadata/x")
+    await write(sites.paris, "secret/config", recovery_window="168h", purge_protection=True)
+    await sites.unsent.apply(force=True)
+    config = await sites.paris.ask("read", "secret/config")
+    assert (config["max_versions"], config["purge_protection"]) == (7, True)
+    assert await sites.listed() == {"secret/config": "write blocked", "secret/x": "delete blocked"}
+
+
+async def test_unversioned_secret_that_the_primary_moved_is_not_overwritten() -> None:
+    sites = await Failover.start()
+    await write(sites.london, "sys/mounts/plain", **PLAIN)
+    await write(sites.london, "plain/staging", value="only copy")
+    await sites.promote()
+    await write(sites.london, "plain/live", value="london")
+    await write(sites.paris, "sys/kv/move", source="plain/staging", destination="plain/live")
+    assert await sites.listed() == {"plain/live": "write conflict"}
+
+
+async def test_secrets_of_a_disabled_mount_are_not_deleted_without_force() -> None:
+    sites = await failover_with_secret()
+    await sites.promote()
+    await sites.london.ask("delete", "sys/mounts/secret")
+    await run_due_work(sites.london.housekeeper())
+    await sites.unsent.apply()
+    assert await get(sites.paris) == "common"
+
+
+OBJECTS = {
+    "sys/policies/acl/reader": ({"policy": "# one"}, {"policy": "# two"}),
+    "plain/x": ({"a": "1"}, {"a": "2"}),
+    "secret/rotators/default": ({"type": "password"}, {"type": "password", "exclude_characters": "a"}),
+    "identity/entity/name/ann": ({"policies": ["reader"]}, {"metadata": {"team": "web"}}),
+    "identity/group/name/dev": ({"policies": ["reader"]}, {"metadata": {"team": "web"}}),
+    "sys/network-rules/rule/web": ({"path": "plain/", "cidrs": ["::/0"]}, {"path": "plain/", "cidrs": ["::1/128"]}),
+}
+"""The parameters that create and change each object."""
+
+
+async def failover_with_objects(*, are_common: bool) -> Failover:
+    sites = await Failover.start()
+    await write(sites.london, "sys/mounts/plain", **PLAIN)
+    if not are_common:
+        await sites.promote()
+    for path, (created, _) in OBJECTS.items():
+        await write(sites.london, path, **created)
+    if are_common:
+        await sites.promote()
+    for path, (_, changed) in OBJECTS.items():
+        await write(sites.london, path, **changed)
+    return sites
+
+
+async def test_objects_that_the_primary_deleted_return_only_with_force() -> None:
+    sites = await failover_with_objects(are_common=True)
+    for path in OBJECTS:
+        await sites.paris.ask("delete", path)
+    assert list((await sites.listed()).values()) == ["write conflict"] * len(OBJECTS)
+    assert not (await sites.unsent.apply()).applied
+    await sites.unsent.apply(force=True)
+    for path in OBJECTS:
+        assert await sites.paris.ask("read", path) == await sites.london.ask("read", path)
+
+
+async def test_objects_that_were_created_after_the_fork_need_no_force() -> None:
+    sites = await failover_with_objects(are_common=False)
+    assert list((await sites.listed()).values()) == ["write pending"] * len(OBJECTS)
+    await sites.unsent.apply()
+    assert await sites.listed() == {}
+
+
+async def test_objects_without_a_known_creation_need_force() -> None:
+    sites = await failover_with_objects(are_common=False)
+    sites.knows_creations = False
+    conflicts = {path for path, status in (await sites.listed()).items() if status == "write conflict"}
+    assert conflicts == {"sys/policies/acl/reader", "plain/x", "secret/"}
+    await sites.unsent.apply(force=True)
+    assert await sites.listed() == {}
+
+
+async def add_alias(node: CoreNode, entity_id: str, name: str) -> None:
+    accessor = (await node.ask("read", "sys/auth"))["token/"]["accessor"]
+    await write(node, "identity/entity-alias", name=name, canonical_id=entity_id, mount_accessor=accessor)
+
+
+async def test_alias_stays_with_the_primarys_entity() -> None:
+    sites = await Failover.start()
+    await sites.promote()
+    ids = [(await write(node, "identity/entity"))["id"] for node in (sites.london, sites.paris)]
+    await add_alias(sites.london, ids[0], "ann")
+    await add_alias(sites.paris, ids[1], "ann")
+    await sites.unsent.apply(force=True)
+    assert (await sites.listed())[f"identity/entity/id/{ids[0]}"] == "write blocked"
+    with pytest.raises(NotFound):
+        await sites.paris.ask("read", f"identity/entity/id/{ids[0]}")
+
+
+async def test_forced_entity_keeps_the_primarys_alias_groups_and_disabling() -> None:
+    sites = await Failover.start()
+    ann = (await write(sites.london, "identity/entity", name="ann"))["id"]
+    await write(sites.london, "identity/group/name/left", member_entity_ids=[ann])
+    await sites.promote()
+    await write(sites.london, "identity/entity/name/ann", metadata={"team": "web"})
+    joined = await write(sites.london, "identity/group/name/joined", member_entity_ids=[ann])
+    await add_alias(sites.paris, ann, "ann")
+    await write(sites.paris, "identity/group/name/left", member_entity_ids=[])
+    await write(sites.paris, "identity/entity/name/ann", disabled=True)
+    await sites.unsent.apply(f"identity/entity/id/{ann}", force=True)
+    await sites.unsent.apply()
+    entity = await sites.paris.ask("read", "identity/entity/name/ann")
+    assert (entity["metadata"], entity["disabled"], entity["group_ids"]) == ({"team": "web"}, True, [joined["id"]])
+    assert [alias["name"] for alias in entity["aliases"]] == ["ann"]
+    assert await sites.listed() == {f"identity/entity/id/{ann}": "write blocked"}
+
+
+async def test_new_groups_are_nested_in_any_order() -> None:
+    sites = await Failover.start()
+    await sites.promote()
+    ids: list[str] = []
+    for _ in range(8):
+        ids.append((await write(sites.london, "identity/group", member_group_ids=ids[-1:]))["id"])
+    await sites.unsent.apply()
+    assert await sites.listed() == {}
+    assert (await sites.paris.ask("read", f"identity/group/id/{ids[3]}"))["parent_group_ids"] == [ids[4]]
+
+
+async def test_network_rules_are_applied_one_by_one() -> None:
+    sites = await Failover.start()
+    await write(sites.london, "sys/network-rules/rule/deleted", path="secret/a", cidrs=["::/0"])
+    await sites.promote()
+    await sites.london.ask("delete", "sys/network-rules/rule/deleted")
+    await write(sites.london, "sys/network-rules/rule/london", path="secret/b", cidrs=["::/0"])
+    await write(sites.paris, "sys/network-rules/rule/paris", path="secret/c", cidrs=["::/0"])
+    await sites.unsent.apply(force=True)
+    assert (await sites.paris.ask("read", "sys/network-rules"))["rules"].keys() == {"london", "paris"}
+    assert await sites.listed() == {}
