@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Container
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
@@ -137,9 +136,6 @@ class Entries:
     def _within(self, key: Key, now: float, age_s: float) -> KvSecret | None:
         entry = self._kept.get(key)
         if entry is None or now - entry.as_of_s >= age_s:
-            return None
-        deletion = entry.secret.deletion_time
-        if deletion is not None and entry.secret.data is not None and deletion <= datetime.now(UTC):
             return None
         self._kept.move_to_end(key)
         return own(entry.secret, flat=entry.flat)

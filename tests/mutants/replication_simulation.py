@@ -38,7 +38,12 @@ EXPECTED_VIOLATIONS = {
         "wall_clock_of_the_leader_decides": ("removal",),
         "wall_clock_step_stalls_schedules": ("schedules",),
     },
-    "ledger": {"unsent_keys_are_copied": ("overwritten",), "repair_sets_the_newer_password": ("revived",)},
+    "ledger": {
+        "unsent_resource_policy_is_omitted": ("unlisted",),
+        "absent_object_is_taken_for_new": ("undone",),
+        "unsent_keys_are_copied": ("overwritten",),
+        "repair_sets_the_newer_password": ("revived",),
+    },
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
     "stalls": {"majority_contact_needs_a_leader": ("recovery",)},
     "credentials": {

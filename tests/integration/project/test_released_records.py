@@ -19,7 +19,13 @@ from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow
 
-GATED: dict[str, str] = {}
+GATED: dict[str, str] = {
+    "cluster.replication.unsent:UnsentPart.created": "`DeletionJournal._find_created` journals nothing below level 7",
+    "core.network.rules:NetworkRule.created": "the handler and the merge rule check the level",
+    "engines.kv.secret:Move": "`records.with_timeline`",
+    "engines.kv.secret:Secret.moves": "`records.with_timeline`",
+    "engines.kv.secret:Secret.moves_since": "`records.with_timeline`",
+}
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {}

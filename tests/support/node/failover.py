@@ -43,7 +43,7 @@ def create_methods() -> list[Any]:
 class Failover:
     """An old primary, `london`, and the cluster that `promote` creates from its state, `paris`."""
 
-    def __init__(self, london: CoreNode, *engines: Any) -> None:
+    def __init__(self, london: CoreNode, *engines: Any, **options: Any) -> None:
         self.london = london
         self.knows_creations = True
         """False for changes that were retained below feature level 7."""
@@ -52,13 +52,13 @@ class Failover:
             keyring=Keyring.unwrap(self.keyring, ROOT_KEY),
             engines=[*create_engines(), *engines],
             methods=create_methods(),
+            **options,
         )
 
     @classmethod
-    async def start(cls, *engines: Any) -> Failover:
-        return cls(
-            await CoreNode(engines=[*create_engines(), *engines], methods=create_methods()).bootstrap(), *engines
-        )
+    async def start(cls, *engines: Any, **options: Any) -> Failover:
+        london = CoreNode(engines=[*create_engines(), *engines], methods=create_methods(), **options)
+        return cls(await london.bootstrap(), *engines, **options)
 
     async def promote(self, *, without: tuple[bytes, ...] = ()) -> None:
         """Every record of paris gets a later revision, as after the re-encryption that follows a promotion."""

@@ -705,3 +705,16 @@ async def test_renewal_that_reports_no_groups_ends_only_memberships_without_an_a
     await identity("delete", f"group-alias/id/{lost['id']}")
     await node.auth("auth/token/renew-self", {}, token=auth["client_token"])
     assert (await identity("read", f"entity/id/{auth['entity_id']}"))["group_ids"] == [kept["canonical_id"]]
+
+
+async def test_group_of_entities_that_exceed_a_batch_is_filled_and_emptied(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await CoreNode().bootstrap()
+    metadata = {f"key{number}": "x" * 400 for number in range(6)}
+    ids = [(await node.ask("update", "identity/entity", {"metadata": metadata}))["id"] for _ in range(10)]
+    monkeypatch.setattr("holdfast.storage.transaction.MAX_BATCH_BYTES", 20_000)
+    group = await node.ask("update", "identity/group/name/all", {"member_entity_ids": ids})
+    await node.ask("update", f"identity/entity/id/{ids[0]}", {"name": "rewritten"})
+    for expected in ([group["id"]], []):
+        for id_ in ids[:2]:
+            assert (await node.ask("read", f"identity/entity/id/{id_}"))["group_ids"] == expected
+        await node.ask("update", "identity/group/name/all", {"member_entity_ids": []})

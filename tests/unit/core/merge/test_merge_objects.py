@@ -9,8 +9,10 @@ import pytest
 from support.node.core_node import CoreNode, run_due_work
 from support.node.failover import Failover
 from support.node.jobs import LeaderJobs
+from support.node.kv import SavedSnapshots
 
 from holdfast.engines.kv import KvEngine
+from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.proto.errors import NotFound
 
 DENY = {"Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::000000000000:role/app"}, "Action": "*", "Resource": "*"}
@@ -35,8 +37,12 @@ async def rotate_due(node: CoreNode, after_s: float = 30) -> None:
     await LeaderJobs(node, [KvEngine()]).run_periodic(after_s=after_s)
 
 
+async def start() -> Failover:
+    return await Failover.start(system=kv_mounts(SavedSnapshots(), lambda *_: None))
+
+
 async def failover_with_secret() -> Failover:
-    sites = await Failover.start()
+    sites = await start()
     await write(sites.london, "secret/rotators/default", type="password")
     await put(sites.london, "common", version_id="1" * 32)
     return sites
@@ -138,7 +144,7 @@ async def test_force_keeps_purge_protection_and_what_it_protects() -> None:
 
 
 async def test_unversioned_secret_that_the_primary_moved_is_not_overwritten() -> None:
-    sites = await Failover.start()
+    sites = await start()
     await write(sites.london, "sys/mounts/plain", **PLAIN)
     await write(sites.london, "plain/staging", value="only copy")
     await sites.promote()
@@ -168,7 +174,7 @@ OBJECTS = {
 
 
 async def failover_with_objects(*, are_common: bool) -> Failover:
-    sites = await Failover.start()
+    sites = await start()
     await write(sites.london, "sys/mounts/plain", **PLAIN)
     if not are_common:
         await sites.promote()
@@ -214,7 +220,7 @@ async def add_alias(node: CoreNode, entity_id: str, name: str) -> None:
 
 
 async def test_alias_stays_with_the_primarys_entity() -> None:
-    sites = await Failover.start()
+    sites = await start()
     await sites.promote()
     ids = [(await write(node, "identity/entity"))["id"] for node in (sites.london, sites.paris)]
     await add_alias(sites.london, ids[0], "ann")
@@ -226,7 +232,7 @@ async def test_alias_stays_with_the_primarys_entity() -> None:
 
 
 async def test_forced_entity_keeps_the_primarys_alias_groups_and_disabling() -> None:
-    sites = await Failover.start()
+    sites = await start()
     ann = (await write(sites.london, "identity/entity", name="ann"))["id"]
     await write(sites.london, "identity/group/name/left", member_entity_ids=[ann])
     await sites.promote()
@@ -244,7 +250,7 @@ async def test_forced_entity_keeps_the_primarys_alias_groups_and_disabling() -> 
 
 
 async def test_new_groups_are_nested_in_any_order() -> None:
-    sites = await Failover.start()
+    sites = await start()
     await sites.promote()
     ids: list[str] = []
     for _ in range(8):
@@ -255,7 +261,7 @@ async def test_new_groups_are_nested_in_any_order() -> None:
 
 
 async def test_network_rules_are_applied_one_by_one() -> None:
-    sites = await Failover.start()
+    sites = await start()
     await write(sites.london, "sys/network-rules/rule/deleted", path="secret/a", cidrs=["::/0"])
     await sites.promote()
     await sites.london.ask("delete", "sys/network-rules/rule/deleted")

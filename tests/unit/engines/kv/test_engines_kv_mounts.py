@@ -55,7 +55,8 @@ async def test_upgrade_to_v2_makes_existing_data_version_1() -> None:
     read = await node.ask("read", "plain/data/a")
     assert (read["data"], read["metadata"]["version"]) == ({"v": "one"}, 1)
     assert read["metadata"]["created_time"].startswith("2027-01-15T08:00:00"), "when it was written"
-    assert (await node.ask("read", "plain/metadata/a"))["current_version"] == 1
+    metadata = await node.ask("read", "plain/metadata/a")
+    assert (metadata["current_version"], metadata["oldest_version"]) == (1, 1)
     assert sorted((await node.ask("list", "plain/metadata/"))["keys"]) == ["a", "b"]
     assert (await node.ask("update", "plain/data/a", {"data": {"v": "two"}, "options": {"cas": 1}}))["version"] == 2
     assert (await node.ask("read", "plain/data/a", {"version": 1}))["data"] == {"v": "one"}

@@ -1,0 +1,57 @@
+"""Corrections of how unsent changes are applied, and of what KV takes for a secret's current version."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
+
+CORRECTIONS = (
+    Correction(
+        area="unsent objects that the primary lacks",
+        change="An unsent object that the new primary lacks is a `conflict`, unless it is known to have been created"
+        " after the fork or a filter excluded it. For policies, KV version 1 secrets and records such as roles, only"
+        " the old primary knows that, from feature level 7 and not in a local mount. Overwriting a KV version 1 secret"
+        " is always a conflict",
+        action="Raise the feature level. Review such a change, and use `unsent apply -force PATH`",
+        reason="security",
+        check="your failover procedure",
+    ),
+    Correction(
+        area="unsent secrets, identities and network rules",
+        change="`unsent list` shows each entity, group and network rule, and a mount's recovery settings, as its own"
+        " change. `-force` applies a secret's resource policy, key, labels and rotation. It no longer weakens purge"
+        " protection, makes a pending version current, replaces a value that the primary has rotated, or enables an"
+        " entity that the primary has disabled",
+        action="Select network rules with `sys/network-rules`. Repeat a `blocked` change at the primary if you need it",
+        reason="safety",
+        check="your failover procedure",
+    ),
+    Correction(
+        area="KV restores",
+        change="`kv restore` follows moved stage labels from feature level 7, and notes any earlier time that is in"
+        " doubt. It fails if the current version was disabled after the time",
+        action="Enable the version first",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="KV rotation",
+        change="A built-in rotator rejects a binary value, keeps the content type, and continues from a rollback",
+        action="Rotate a binary secret with an HTTP rotator",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="setting a KV secret's key again",
+        change="Setting the same transit key re-encrypts the labelled versions with its latest version, or warns that"
+        " the caller may not",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="oldest version after enabling versioning",
+        change="A secret from KV version 1 has `oldest_version` 1 instead of 0",
+        action="",
+        reason="Vault",
+        check="your clients and scripts",
+        differences=(Difference(request="GET .*/metadata/.*", field="data.oldest_version", before="0", after="1"),),
+    ),
+)

@@ -1,0 +1,21 @@
+"""Mistakes with which `unsent apply` omits a restriction or revives access."""
+
+from mutants.edit import Edit
+from mutants.mutant import Mutant
+
+_TEST = "tests/unit/core/merge/test_merge_objects.py::test_"
+
+MUTANTS = (
+    Mutant(
+        "unsent_resource_policy_is_omitted",
+        "a secret's Deny is neither applied nor listed if the new primary has written the secret",
+        Edit("engines/kv/merging/combination.py", "Combination.compute", "self._merge_policy()", "None"),
+        (f"{_TEST}restriction_of_a_secret_that_the_primary_wrote_is_forced",),
+    ),
+    Mutant(
+        "absent_object_is_taken_for_new",
+        "an entity or a group that the new primary has deleted returns without -force",
+        Edit("core/plugin/internal/merging.py", "Merge.propose_creation", "if is_new: ...", "if True: ..."),
+        (f"{_TEST}objects_that_the_primary_deleted_return_only_with_force",),
+    ),
+)
