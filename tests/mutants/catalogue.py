@@ -41,6 +41,7 @@ from mutants import (
     seal,
     secondaries,
     snapshots,
+    unsent_objects,
     vault_versions,
     workers,
 )
@@ -83,6 +84,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *authorities.MUTANTS,
     *azure_guarantees.MUTANTS,
     *restores.MUTANTS,
+    *unsent_objects.MUTANTS,
     *reversals.MUTANTS,
     *revocations.MUTANTS,
     *azure_vaults.MUTANTS,

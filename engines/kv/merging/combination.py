@@ -25,6 +25,7 @@ _NOT_SETTINGS = (
 """The fields of `Secret` that are not simply taken from the other history."""
 
 _ROTATED = "the primary has rotated it, so its value stays current: the unsent values are stored as other versions"
+_UNREADABLE = "it was rolled back to a version that is deleted or gone at the primary: write that value there again"
 
 
 @dataclass(kw_only=True, repr=False)
@@ -151,6 +152,8 @@ class Combination:
         for label, number in self._other.labels().items():
             target = self._numbers.get(number, 0)
             attached = outcome.secret.labels().get(label)
+            if label == CURRENT and target not in outcome.secret.versions and self._was_rolled_back(target):
+                outcome.omitted = _UNREADABLE
             if target not in outcome.secret.versions or attached == target or label == PREVIOUS:
                 continue
             if label == CURRENT and self._histories.has_serving_rotated:
@@ -158,10 +161,18 @@ class Combination:
                 if is_unserved or self._was_rolled_back(target):
                     outcome.omitted = _ROTATED
             elif label == CURRENT:
-                if self._was_rolled_back(target):
-                    outcome.secret = outcome.secret.with_label(label, target, attached)
+                self._repeat_rollback(target)
             elif label != PENDING or (target > self._before.newest and self._takes_progress()):
                 outcome.secret = outcome.secret.with_label(label, target, attached)
+
+    def _repeat_rollback(self, target: int) -> None:
+        outcome = self._outcome
+        if not self._was_rolled_back(target):
+            return
+        if outcome.secret.versions[target].readable(self._context.now):
+            outcome.secret = outcome.secret.with_label(CURRENT, target, outcome.secret.current)
+        else:
+            outcome.omitted = _UNREADABLE
 
     def _was_rolled_back(self, target: int) -> bool:
         """Return whether the other history moved back to its current version, and the serving one has not followed."""

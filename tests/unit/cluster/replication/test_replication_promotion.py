@@ -402,3 +402,18 @@ async def test_a_deletion_stays_in_the_journal_until_the_dr_secondary_of_a_perfo
         london.world.cut = set()
         await until(lambda: not journaled(rome), "the journal is pruned")
         assert not has(paris, "common")
+
+
+@virtual
+async def test_only_records_that_were_created_after_the_fork_are_retained_as_new() -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        await a.write("sent", b"1")
+        await wait_in_sync(b, a)
+        a.world.cut = {frozenset("AB")}
+        for name in ("sent", "new", "new"):
+            await a.write(name, b"2")
+        await (await b.leading()).transitions.promote(force=False)
+        a.world.cut = set()
+        await wait_in_sync(a, b)
+        assert [key for part in unsent.kept(a.nodes["a"].state) for key in part.created] == [secret_key("new")]

@@ -91,6 +91,20 @@ async def test_pending_version_does_not_become_current() -> None:
     assert await sites.listed() == {}
 
 
+@pytest.mark.parametrize("is_destroyed", [False, True])
+async def test_rollback_is_forced_unless_the_primary_destroyed_its_version(is_destroyed: bool) -> None:
+    sites = await failover_with_secret()
+    await put(sites.london, "withdrawn", version_id="2" * 32)
+    await sites.promote()
+    await write(sites.london, "secret/stages/x", stage="AWSCURRENT", move_to="1" * 32, remove_from="2" * 32)
+    await put(sites.paris, "paris")
+    if is_destroyed:
+        await write(sites.paris, "secret/destroy/x", versions=[1])
+    await sites.unsent.apply(force=True)
+    assert await get(sites.paris) == ("paris" if is_destroyed else "common")
+    assert await sites.listed() == ({"secret/x": "write blocked"} if is_destroyed else {})
+
+
 async def test_value_that_the_primary_rotated_stays_current() -> None:
     sites = await failover_with_secret()
     await sites.promote()

@@ -93,6 +93,7 @@ async def test_any_write_can_follow_upgrade_to_v2(operation: str, path: str, dat
                 outcomes.append("nothing")
         if read == "metadata/a" and "nothing" not in outcomes:  # KV version 1 records no author
             outcomes[1]["versions"]["1"]["created_by"] = None
+            outcomes[1]["oldest_version"] = 1  # as in Vault
             if outcomes[1]["last_updated_by"]["operation"] == "create":
                 outcomes[1]["last_updated_by"] = None
         assert outcomes[0] == outcomes[1], read
