@@ -6,9 +6,8 @@ CORRECTIONS = (
     Correction(
         area="unsent objects that the primary lacks",
         change="An unsent object that the new primary lacks is a `conflict`, unless it is known to have been created"
-        " after the fork or a filter excluded it. For policies, KV version 1 secrets and records such as roles, only"
-        " the old primary knows that, from feature level 7 and not in a local mount. Overwriting a KV version 1 secret"
-        " is always a conflict",
+        " after the fork or a filter excluded it. For policies and records such as roles, only the old primary knows"
+        " that, from feature level 7 and not in a local mount. Overwriting a KV version 1 secret is always a conflict",
         action="Raise the feature level. Review such a change, and use `unsent apply -force PATH`",
         reason="security",
         check="your failover procedure",

@@ -72,8 +72,8 @@ class MergeContext:
     after_restore: bool
     synced: datetime | None = None
     """Until when the promoted cluster received the object's mount. None if it never did, and after a restore."""
-    is_new: Callable[[str], bool] = lambda _path: False
-    """Returns whether the serving history is known never to have received the record at a path."""
+    is_new: Callable[[str, datetime | None], bool] = lambda _path, _created: False
+    """See `Merge.is_new`."""
     mount_options: Mapping[str, str] = field(default_factory=dict)
     """Those of the serving mount, after a failover."""
     permitted: Collection[Step] = ()
@@ -105,8 +105,7 @@ class Merge(Histories):
 
     def is_new(self, path: str, created: datetime | None = None) -> bool:
         """Return whether the serving history is known never to have received an object, given its main record."""
-        synced = self.context.synced
-        return self.context.is_new(path) or (created is not None and synced is not None and created >= synced)
+        return self.context.is_new(path, created)
 
     def propose_creation(self, *, is_new: bool) -> bool:
         """Propose to add an object that the serving history lacks."""

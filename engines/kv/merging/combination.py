@@ -178,10 +178,9 @@ class Combination:
         """Return whether the other history moved back to its current version, and the serving one has not followed."""
         other = self._other
         moved = last_made_current(other, other.current)
-        synced = self._context.synced
-        if moved is None and not is_recorded(other, synced or other.created):
+        if moved is None and not is_recorded(other, self._context.synced or other.created):
             moved = other.changed if other.labels().get(PREVIOUS, 0) > other.current else None
-        if moved is None or (synced is not None and moved < synced):
+        if moved is None:
             return False
         followed = last_made_current(self._before, target)
         return followed is None or followed < moved

@@ -74,8 +74,9 @@ class SecretHistories:
         merge = self.merge
         if serving is None:
             assert other is not None
-            is_new = merge.is_new(META + merge.name, _placed(other) if other.id else None)
-            return "" if is_new and not await self._may_be_erased() else _MAYBE_DELETED
+            if await self._logs_erasures():  # what it has not removed, it never received
+                return _MAYBE_DELETED if await self._may_be_erased() else ""
+            return "" if merge.is_new(META + merge.name, _placed(other) if other.id else None) else _MAYBE_DELETED
         reason = _CHANGED if merge.context.forked.timestamp() else _MAYBE_CHANGED
         modified = _modified(serving)
         if modified >= merge.context.forked or self.has_serving_rotated:
@@ -89,11 +90,12 @@ class SecretHistories:
             return _MAYBE_CHANGED if merge.is_new(META + merge.name) or await self._may_be_erased() else ""
         return "" if other.id and other.created == serving.created else _MAYBE_CHANGED
 
+    async def _logs_erasures(self) -> bool:
+        return compatibility.logs_erasures(await self.merge.serving.feature_level())
+
     async def _may_be_erased(self) -> bool:
         """Return whether the serving history may have removed a secret at this path since the fork."""
         merge = self.merge
-        if not compatibility.logs_erasures(await merge.serving.feature_level()):
-            return False
         return await may_be_erased([merge.serving], merge.name, existed=merge.context.forked, written=None)
 
     def _is_common(self, number: int) -> bool:

@@ -81,6 +81,9 @@ class MergedArea:
     def _is_new(self, storage_path: str) -> bool:
         return self._is_new_area or self._retained.is_new(storage_path)
 
+    def _is_new_object(self, path: str, created: datetime | None) -> bool:
+        return self._is_new(self._locate(path)) or (created is not None and self._retained.never_replicated(created))
+
     def _locate(self, path: str) -> str:
         return f"{self._area}/{path}" if path else self._area
 
@@ -129,7 +132,7 @@ class MergedArea:
         context = replace(
             self._context,
             synced=self._synced(),
-            is_new=lambda path: self._is_new(self._locate(path)),
+            is_new=self._is_new_object,
             mount_options=mount_options or {},
             permitted={*self._context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
             completed=[step for step, path in markers.items() if await txn.get(path) is not None],

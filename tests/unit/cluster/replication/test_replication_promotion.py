@@ -22,6 +22,7 @@ from holdfast.cluster.replication import deletions, epochs, undo, unsent
 from holdfast.cluster.replication.records import Epoch, Filter, Mode, Promotion, Role
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
 PERFORMANCE = Mode.PERFORMANCE
 PAYMENTS = secret_key("payments")
@@ -404,10 +405,16 @@ async def test_a_deletion_stays_in_the_journal_until_the_dr_secondary_of_a_perfo
         assert not has(paris, "common")
 
 
-@virtual
-async def test_only_records_that_were_created_after_the_fork_are_retained_as_new() -> None:
+@pytest.mark.parametrize(("level", "expected"), [(FeatureLevel.V0_7, []), (FeatureLevel.V0_8, [secret_key("new")])])
+def test_only_records_created_after_the_fork_are_retained_as_new(level: FeatureLevel, expected: list[bytes]) -> None:
+    virtual(partial(check_created, level, expected))()
+
+
+async def check_created(level: FeatureLevel, expected: list[bytes]) -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
+        seal = with_level(a.nodes["a"].state.get(SEAL_KEY).value, level)
+        await (await a.leader()).propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
         await a.write("sent", b"1")
         await wait_in_sync(b, a)
         a.world.cut = {frozenset("AB")}
@@ -416,4 +423,4 @@ async def test_only_records_that_were_created_after_the_fork_are_retained_as_new
         await (await b.leading()).transitions.promote(force=False)
         a.world.cut = set()
         await wait_in_sync(a, b)
-        assert [key for part in unsent.kept(a.nodes["a"].state) for key in part.created] == [secret_key("new")]
+        assert [key for part in unsent.kept(a.nodes["a"].state) for key in part.created] == expected
