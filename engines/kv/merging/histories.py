@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.internal.merging import Merge
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.kv import records
@@ -12,7 +13,6 @@ from holdfast.engines.kv.restore.erasures import may_be_erased
 from holdfast.engines.kv.rotation.state import FOLDER, Rotation, load_rotation
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import decode_unversioned
-from holdfast.storage import compatibility
 
 META = "meta/"
 

@@ -70,7 +70,8 @@ def test_filtered_data_survives_a_promotion_whichever_side_is_upgraded_first(upg
         if upgraded == "secondary":
             upgrade(london)
             wait_following(london)
-        eventually(lambda: write(london, f"{DR}/unsent", path="payments"), "the secret is re-applied")
+        force = upgraded == "secondary"  # 0.2.0 does not record that a filter excluded the secret
+        eventually(lambda: write(london, f"{DR}/unsent", path="payments", force=force), "the secret is re-applied")
         assert read(rome, "payments/data/card")["data"] == {"number": "the only copy"}
 
 
