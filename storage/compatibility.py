@@ -132,3 +132,8 @@ reads_obligations = _from(FeatureLevel.V0_7)
 
 stores_omission_of_unset_fields = _from(FeatureLevel.V0_7)
 """Members keep `omits_unset` in the setting of Vault mode."""
+
+# False while a member may run 0.7.0. Remove these with feature level 6.
+
+orders_restores = _from(FeatureLevel.V0_8)
+"""A leader tells a later snapshot from an earlier one, and needs no digests of the records that restores removed."""

@@ -29,10 +29,15 @@ def promotion_puts(stored: Record | None, restored_at: int) -> tuple[Put, ...]:
     return () if stored is None else (Put(KEY, b""),)
 
 
+def is_digest(value: bytes) -> bool:
+    """Return whether a restore wrote this value, and not a promotion."""
+    return len(value) > _REVISION_BYTES
+
+
 def decode(stored: Record | None) -> bytes:
     """Return the ID, which is empty if the data was never restored."""
     if stored is None:
         return b""
-    if len(stored.value) <= _REVISION_BYTES:  # from a promotion
+    if not is_digest(stored.value):
         return stored.value
     return stored.revision.to_bytes(_REVISION_BYTES, "big") + stored.value

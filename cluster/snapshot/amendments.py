@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from holdfast.cluster.snapshot.merge import read_records, write_file
 from holdfast.cluster.snapshot.spool import Spool
-from holdfast.proto.snapshot_file import SnapshotReader
+from holdfast.proto.snapshot_file import SnapshotMetadata, SnapshotReader
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import cluster_key
@@ -27,8 +27,18 @@ class Amendments(NamedTuple):
     is_complete: bool
 
 
-Compare = Callable[[Path, Keyring, Barrier | None], Awaitable[Amendments]]
-"""Takes a snapshot file, its keyring, and the barrier for the amendments unless that keyring is restored too."""
+class Restoring(NamedTuple):
+    """The restore for which a comparison runs."""
+
+    path: Path
+    """The file to be restored."""
+    metadata: SnapshotMetadata
+    """As it was saved, before any merge with this cluster's records."""
+    restore_id: bytes
+
+
+Compare = Callable[[Restoring, Keyring, Barrier | None], Awaitable[Amendments]]
+"""Takes a restore, the snapshot's keyring, and the barrier for the amendments unless that keyring is restored too."""
 
 
 def amend(spool: Spool, sha256: bytes, changes: Mapping[bytes, bytes | None]) -> bytes:

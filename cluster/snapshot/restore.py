@@ -30,7 +30,7 @@ from holdfast.cluster.seal.retained_keyrings import MARKER, MARKER_KEY, is_retai
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot import merge
-from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Compare, amend
+from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Compare, Restoring, amend
 from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
@@ -221,13 +221,15 @@ class Restorer:
             return restoration
         state = self._raft.state
         spool = self._distribution.spool
+        identity = restore_id.restore_put(state.applied.digest, restoration.sha256)
         amendments = Amendments({}, is_complete=False)
         if (keyring := self._open_related_keyring(head)) is not None:
             with closing(keyring):
                 barrier = None if restoration.replace_keys else self._seal.barrier
-                amendments = await self._compare(spool.path(restoration.sha256), keyring, barrier)
+                restoring = Restoring(spool.path(restoration.sha256), head.metadata, identity.value)
+                amendments = await self._compare(restoring, keyring, barrier)
         records = dict(amendments.records)
-        markers = [restore_id.restore_put(state.applied.digest, restoration.sha256)]
+        markers = [identity]
         if not amendments.is_complete or state.get(UNCOMPARED_KEY) is not None:
             _log.warning("restore_not_compared")
             markers.append(Put(UNCOMPARED_KEY, head.metadata.created.encode()))

@@ -42,6 +42,7 @@ from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, Attempt
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation
+from holdfast.core.restore.rotation_holds import find_hold
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import FairQueue, Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -345,6 +346,7 @@ class PeriodicWork:
             may_purge=confirmed_time == now,
             confirmed_time=confirmed_time,
             review=partial(review.run, txn),
+            rotation_hold=partial(find_hold, txn, mount.records(scope), self._runtime.now()),
             random_bytes=self._runtime.random_bytes,
             options=mount.options,
             compute=jobs,

@@ -64,6 +64,11 @@ async def _no_review(*_arguments: object) -> bool:
     return False
 
 
+async def _no_hold(_path: str) -> datetime | None:
+    """Implement `PeriodicContext.rotation_hold` for a cluster that was never restored."""
+    return None
+
+
 @dataclass(frozen=True)
 class PeriodicContext:
     """The context of a periodic task.
@@ -85,6 +90,8 @@ class PeriodicContext:
     review: takes the view, the folder of the task's one index of deadlines, and a function that corrects an entry and
         returns whether it did. It passes a page of entries to that function, and returns whether more work is ready.
         All entries are passed after an election, after the time has stepped back, and once a day.
+    rotation_hold: takes a key's API path in the mount, and returns until when the task must not add a version to it,
+        or None. A restore has removed versions that can still be adopted, and a new one would collide with them.
     """
 
     now: datetime
@@ -102,6 +109,7 @@ class PeriodicContext:
     may_purge: bool = True
     review: Review = _no_review
     confirmed_time: datetime | None = None
+    rotation_hold: Callable[[str], Awaitable[datetime | None]] = _no_hold
 
     @property
     def purge_time(self) -> datetime | None:

@@ -28,7 +28,9 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_search import DifferenceSearch, State
+from holdfast.core.restore.lineage import Position
 from holdfast.core.restore.obligations import adopt_obligations, list_unmigrated, list_unrecorded
+from holdfast.core.restore.past import Past
 from holdfast.core.restore.records import (
     COPIES,
     LEASES,
@@ -69,15 +71,20 @@ class Comparison:
         *,
         replaced: Begin,
         snapshot: Begin,
+        position: Position,
+        restore_id: bytes,
         now: datetime,
         random_bytes: Callable[[int], bytes],
     ) -> None:
+        """position: where the snapshot was saved. restore_id: the record that this restore stores in the clear."""
         self.writes: dict[str, bytes | None] = {}
         """The changes to the snapshot, by storage path; None deletes."""
         self.is_complete = True
         self._plugins = plugins
         self._replaced = replaced
         self._snapshot = snapshot
+        self._position = position
+        self._restore_id = restore_id
         self._now = now
         self._random_bytes = random_bytes
         self._added_bytes = 0
@@ -128,6 +135,9 @@ class Comparison:
             await self._keep_differences(enabled)
 
     async def _keep_differences(self, replaced_mounts: dict[str, MountRef]) -> None:
+        past = Past(self._position, self._restore_id, is_noted=self.is_complete)
+        with self._tolerating_errors():
+            await past.load(self._replaced, self._snapshot)
         search = DifferenceSearch(
             plugins=self._plugins,
             replaced=State(self._replaced, replaced_mounts),
@@ -136,9 +146,11 @@ class Comparison:
             tolerating_errors=self._tolerating_errors,
             add=self._add,
             bytes_max=ADDED_BYTES_MAX,
+            past=past,
         )
         self.writes.update(dict.fromkeys(await search.list_outdated()))
         await search.run()
+        self.writes |= await past.encode(self._snapshot())  # not limited, because it is far smaller than its records
 
     @contextmanager
     def _tolerating_errors(self) -> Iterator[None]:

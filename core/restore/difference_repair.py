@@ -10,12 +10,14 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from holdfast.core.merge.planning import MergePlan, plan_merge
+from holdfast.core.merge.planning import MergePlan, Page, plan_merge
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.internal.merging import MergeContext, Step
-from holdfast.core.restore.differences import DIFFERENCES, DROPPED_PATH, Difference, DroppedRecords, delete_difference
-from holdfast.core.restore.records import PREFIX, Declarations
+from holdfast.core.restore.differences import Difference, delete_difference
+from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations
+from holdfast.core.restore.rewound import note_merged
+from holdfast.core.restore.rotation_holds import hold_path
 from holdfast.storage.transaction import Transaction
 
 _ATTEMPTS = 5
@@ -64,10 +66,30 @@ async def evaluate(plugins: Declarations, context: MergeContext, digest: str, tx
     if mount is None:
         obstacle = f"first create {difference.mount.path} again (type {difference.mount.type})"
     permitted = () if obstacle else context.permitted
+    own_name = difference.path.rpartition("/")[2]
+    if difference.is_unordered:
+        permitted = _permit_unordered(permitted, is_own_name=context.new_name == own_name)
     context = replace(context, forked=difference.restored, completed=difference.completed, permitted=permitted)
     changed = await txn.unchecked(difference.load_object(txn, digest))
     plan = await plan_merge(rule, changed, txn, None if mount is None else mount.prefix, context)
+    if difference.is_unordered:
+        plan = replace(plan, remaining=[_describe_unordered(step, detail, own_name) for step, detail in plan.remaining])
     return Evaluation(difference=difference, path=path, kind=rule.kind, plan=plan, obstacle=obstacle)
+
+
+def _permit_unordered(requested: Collection[Step], *, is_own_name: bool) -> Collection[Step]:
+    """Nothing is retired, and only a request that names the object adds to it."""
+    if Step.RECOVER not in requested:
+        return ()
+    return (Step.ADOPT,) if is_own_name else (Step.RECOVER,)
+
+
+def _describe_unordered(step: Step, detail: str, name: str) -> tuple[Step, str]:
+    if step is Step.ADOPT:
+        return Step.RECOVER, f"{detail}, but may have been deleted later: if you need it, use -recover-as={name}"
+    if step is Step.RETIRE:
+        return Step.MANUAL, f"{detail}, unless the snapshot is the later state: if it is not, repeat that change"
+    return step, detail
 
 
 def requested_steps(ctx: HandlerContext) -> Collection[Step]:
@@ -109,17 +131,22 @@ async def _commit_plan(evaluation: Evaluation, digest: str, commit: Commit) -> b
     difference = evaluation.difference
     path = f"{PREFIX}/{DIFFERENCES}/{digest}"
 
+    is_adoption = any(step is Step.ADOPT for step, _ in plan.taken)
+
+    async def write(page: Page, txn: Transaction) -> bool:
+        if not await page.write(txn):
+            return False
+        if is_adoption:
+            note_merged(txn, page.writes)
+        return True
+
     async def conclude(txn: Transaction) -> bool:
         if await records.find(txn, path, Difference) != difference:
             return False
-        if plan.pages and not await plan.pages[-1].write(txn):
+        if plan.pages and not await write(plan.pages[-1], txn):
             return False
         if any(step is not Step.RETIRE for step, _ in plan.taken):
-            dropped = DroppedRecords(await txn.get(DROPPED_PATH))
-            for page in plan.pages:
-                for written, record in page.writes.items():
-                    dropped.discard(written, record)
-            txn.put(DROPPED_PATH, dropped.encode())
+            txn.delete(hold_path(difference.mount.prefix, difference.path, digest))
         if not plan.remaining:
             await delete_difference(txn, digest)
         elif plan.taken:
@@ -128,6 +155,6 @@ async def _commit_plan(evaluation: Evaluation, digest: str, commit: Commit) -> b
         return True
 
     for page in plan.pages[:-1]:
-        if not await commit(page.write):
+        if not await commit(partial(write, page)):
             return False
     return await commit(conclude)

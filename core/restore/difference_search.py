@@ -6,34 +6,33 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cached_property
 
 import msgspec
 
 from holdfast.core.merge.draft import Draft
-from holdfast.core.merge.planning import plan_merge
+from holdfast.core.merge.planning import MergePlan, plan_merge
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import records
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, MergeRule, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.restore.changes import Changes
 from holdfast.core.restore.difference_repair import listing_context
-from holdfast.core.restore.differences import (
-    DIFFERENCES,
-    DROPPED_PATH,
-    REPLACED,
-    TOKEN_STORE,
-    Difference,
-    DroppedRecords,
-    core_stores,
-    rules_of,
-)
-from holdfast.core.restore.records import PREFIX, Declarations, MountRef
+from holdfast.core.restore.differences import REPLACED, TOKEN_STORE, Difference, core_stores, rules_of
+from holdfast.core.restore.lineage import Order
+from holdfast.core.restore.past import Past
+from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
+from holdfast.core.restore.rewound import MERGED, REWOUND
+from holdfast.core.restore.rotation_holds import HELD, encode_hold, hold_path
 from holdfast.core.tokens import entries, revoked_prefixes, store
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
+
+_ROUNDING = timedelta(seconds=1)
+"""The time of a snapshot is rounded down by less than this."""
 
 
 class State:
@@ -77,18 +76,17 @@ class DifferenceSearch:
     tolerating_errors: Callable[[], AbstractContextManager[None]]
     add: Callable[[dict[str, bytes]], None]
     bytes_max: int
-    _dropped: DroppedRecords = field(init=False)
+    past: Past
     _earlier: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """The open differences of the replaced state, by mount prefix and rule."""
 
     async def list_outdated(self) -> list[str]:
         """Return the paths of the snapshot's own differences. The replaced state has those that are still open."""
-        folders = (f"{PREFIX}/{DIFFERENCES}", f"{PREFIX}/{REPLACED}")
+        folders = [f"{PREFIX}/{name}" for name in (DIFFERENCES, REPLACED, HELD, REWOUND, MERGED)]
         return [f"{folder}/{name}" for folder in folders async for name in scan_tree(self.snapshot.begin(), folder)]
 
     async def run(self) -> None:
         """Compare every mount that either state, or an open difference, has."""
-        self._dropped = DroppedRecords(await self.replaced.begin().get(DROPPED_PATH))
         self._earlier = defaultdict(list)
         for state in (self.replaced, self.snapshot):
             for scope in (await stored_namespaces(state.begin())).scopes():
@@ -101,8 +99,6 @@ class DifferenceSearch:
             for rule in rules_of(self.plugins, mount):
                 with self.tolerating_errors():
                     await self._compare(mount, rule)
-        if self._dropped.encode() != (await self.snapshot.begin().get(DROPPED_PATH) or b""):
-            self.add({DROPPED_PATH: self._dropped.encode()})
 
     async def _load_earlier(self, digest: str) -> None:
         txn = self.replaced.begin()
@@ -111,46 +107,76 @@ class DifferenceSearch:
         if difference is None or rule is None:
             raise FailedPrecondition("this node lacks the plugin")
         changed = await difference.load_object(txn, digest)
-        if await self._is_open(self.replaced, rule, difference, changed):
-            self._earlier[difference.mount.prefix, difference.rule].append((difference, changed))
+        if (await self._plan(self.replaced, rule, difference, changed)).remaining:
+            self._earlier[difference.mount.prefix, difference.rule_name].append((difference, changed))
 
     async def _compare(self, mount: MountRef, rule: MergeRule) -> None:
         objects: dict[str, ChangedObject] = {}
+        changes = Changes(self.past, mount, Draft(self.replaced.begin, mount.prefix), self.bytes_max)
         with self.tolerating_errors():
-            if changes := await self._read_changes(mount, rule):
+            with self.past.noting():
+                await self._read_changes(mount, rule, changes)
+            if changes.is_too_large:
+                raise FailedPrecondition("too much has changed since the snapshot")
+            if changes.records:
                 serving = self.snapshot.draft(mount).view
-                histories = Histories(serving=serving, other=self.replaced.draft(mount).view, changed=changes)
+                histories = Histories(serving=serving, other=self.replaced.draft(mount).view, changed=changes.records)
                 async for changed in rule.split(histories):
                     objects[changed.name] = changed
+        kept = self._earlier[mount.prefix, rule.owned[0]]
+        by_name = defaultdict(list)
+        for earlier, changed in kept:
+            by_name[earlier.name].append((earlier, changed))
         async for changed in paced(objects.values()):
-            difference = Difference(
-                mount=mount, rule=rule.owned[0], name=changed.name, path=changed.path, restored=self.now
-            )
-            await self._keep(rule, difference, changed)
-        async for earlier, changed in paced(self._earlier[mount.prefix, rule.owned[0]]):
-            # Its records were relative to the replaced state, and are now relative to the snapshot.
-            base = objects[changed.name].records if changed.name in objects else {}
+            with self.tolerating_errors():
+                if difference := await self._describe(rule, changes, changed, by_name[changed.name]):
+                    await self._keep(rule, difference, changed)
+        async for earlier, changed in paced(kept):
             completed = tuple(step for step in earlier.completed if step is Step.RECOVER)
-            difference = msgspec.structs.replace(
-                earlier, mount=mount, restored=self.now, age=earlier.age + 1, completed=completed
-            )
-            async for path, record in paced(changed.records.items()):
-                if record is None:
-                    self._dropped.discard(f"{mount.prefix}/{path}", await self._read(self.replaced, mount, path))
-            await self._keep(rule, difference, replace(changed, records={**base, **changed.records}))
+            difference = msgspec.structs.replace(earlier, mount=mount, age=earlier.age + 1, completed=completed)
+            if changes.may_undo(changed) and not rule.retires_unforced:
+                difference = difference.as_unordered()
+            await self._keep(rule, difference, await changes.rebase(changed, objects.get(changed.name), rule.bulk))
+
+    async def _describe(
+        self, rule: MergeRule, changes: Changes, changed: ChangedObject, kept: list[tuple[Difference, ChangedObject]]
+    ) -> Difference | None:
+        """Return an object's difference, or None if one of its open differences continues instead."""
+        for earlier, earlier_object in kept:
+            if not (earlier.is_unordered or earlier.completed) and changes.is_continued_by(changed, earlier_object):
+                return None
+        difference = Difference(
+            mount=changes.mount, rule=rule.owned[0], name=changed.name, path=changed.path, restored=self.now
+        )
+        if rule.retires_unforced:
+            return difference
+        if changes.is_unordered(changed) or any(changes.was_deleted_by(changed, earlier) for _, earlier in kept):
+            return difference.as_unordered()
+        if not changes.is_rewritten(changed):
+            return difference
+        earliest = msgspec.structs.replace(difference, restored=self.past.forked)
+        latest = msgspec.structs.replace(difference, restored=min(self.past.forked + _ROUNDING, self.now))
+        if self.past.order is not Order.DIVERGED:  # the snapshot has nothing from after the fork
+            return latest
+        plans = [await self._plan(self.snapshot, rule, one, changed) for one in (earliest, latest)]
+        return latest if plans[0].remaining == plans[1].remaining else latest.as_unordered()
 
     async def _keep(self, rule: MergeRule, difference: Difference, changed: ChangedObject) -> None:
         with self.tolerating_errors():
-            if await self._is_open(self.snapshot, rule, difference, changed):
-                self.add(difference.encode(self.snapshot.begin(), changed.records))
+            steps = [step for step, _ in (await self._plan(self.snapshot, rule, difference, changed)).remaining]
+            if not steps:
+                return
+            digest, stored = difference.encode(self.snapshot.begin(), changed.records)
+            if Step.ADOPT in steps and self.snapshot.prefix_of(difference.mount):
+                stored[hold_path(difference.mount.prefix, difference.path, digest)] = encode_hold(self.now)
+            self.add(stored)
 
-    async def _is_open(self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject) -> bool:
+    async def _plan(self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject) -> MergePlan:
         context = replace(listing_context(self.now), forked=difference.restored, completed=difference.completed)
-        plan = await plan_merge(rule, changed, state.begin(), state.prefix_of(difference.mount), context)
-        return bool(plan.remaining)
+        return await plan_merge(rule, changed, state.begin(), state.prefix_of(difference.mount), context)
 
-    async def _read_changes(self, mount: MountRef, rule: MergeRule) -> dict[str, bytes | None]:
-        """Return the replaced state's value of each record that differs.
+    async def _read_changes(self, mount: MountRef, rule: MergeRule, changes: Changes) -> None:
+        """Pass each record that may differ to `changes`.
 
         Writes wait meanwhile. The snapshot is read in storage order, because any other read may load a whole block.
         """
@@ -159,28 +185,15 @@ class DifferenceSearch:
         in_snapshot = set(paths)
         later = self.replaced.scan_differing(mount, rule, self.snapshot)
         paths += [path async for path in later if path not in in_snapshot]
-        changes: dict[str, bytes | None] = {}
-        size = 0
         async for path in paced(paths):
-            with self.tolerating_errors():
+            with self.tolerating_errors(), self.past.noting():
                 replaced = await self._read(self.replaced, mount, path)
                 restored = await self._read(self.snapshot, mount, path) if path in in_snapshot else None
-                full_path = f"{mount.prefix}/{path}"
-                returns = replaced is None and restored is not None and self._dropped.includes(full_path, restored)
-                if replaced != restored and not returns:
-                    changes[path] = replaced
-                    size += len(path) + len(replaced or b"")
-                    if mount.type == TOKEN_STORE and replaced is None:
-                        children = [child async for child in self._children(mount, path) if child not in in_snapshot]
-                        in_snapshot.update(children)
-                        paths += children  # this loop reaches them too
-                if restored is not None:
-                    self._dropped.discard(full_path, restored)
-                elif replaced is not None:
-                    self._dropped.add(full_path, replaced)
-            if size > self.bytes_max:
-                raise FailedPrecondition("too much has changed since the snapshot")
-        return changes
+                changes.add(path, replaced, restored)
+                if mount.type == TOKEN_STORE and replaced is None and restored is not None:
+                    children = [child async for child in self._children(mount, path) if child not in in_snapshot]
+                    in_snapshot.update(children)
+                    paths += children  # this loop reaches them too
 
     async def _has_ended_many_tokens(self, mount: MountRef) -> bool:
         """Return whether a prefix or an auth method may have ended tokens whose records are unchanged."""

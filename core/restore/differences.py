@@ -4,7 +4,6 @@ Older releases ignore these records:
 
 local/restore/difference/<digest>    one object (`Difference`)
 local/restore/replaced/<digest>/<n>  its records in the replaced state, in parts
-local/restore-dropped                digests of the records that restores removed: their return is not a revival
 """
 
 from __future__ import annotations
@@ -21,24 +20,22 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Records, Step
-from holdfast.core.restore.records import PREFIX, Declarations, MountRef
+from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
 from holdfast.core.tokens.merging import TOKENS
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
-DIFFERENCES = "difference"
 REPLACED = "replaced"
-DROPPED_PATH = "local/restore-dropped"
 
 TOKEN_STORE = "core/tokens"  # noqa: S105  (a type, not a token)
 _IDENTITY_STORE = "core/identity"
 _CORE_RULES = {TOKEN_STORE: (TOKENS,), _IDENTITY_STORE: (NAMED_KEYS, MFA_KEYS)}
 
 _PART_BYTES = 512 * 1024
-_DIGEST_BYTES = 8
-_DROPPED_MAX = 60_000
-"""Beyond this, the oldest records are forgotten, and count as revived if they return."""
+
+UNORDERED = "unordered:"
+"""Precedes a difference's rule if either state can be the later one. Release 0.7.0 lists that as `manual`."""
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
@@ -46,20 +43,34 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
 
     mount: MountRef
     rule: str
-    """The first of the rule's `owned`."""
+    """The first of the rule's `owned`, possibly after `UNORDERED`."""
     name: str
     path: str
     """As in `ChangedObject`."""
     restored: datetime
-    """The time of the latest restore."""
+    """The replaced records know nothing that the serving state created since. Usually the time of the restore."""
     age: int = 0
     """The number of further restores that kept it."""
     completed: tuple[Step, ...] = ()
     format: int = FORMAT
 
+    @property
+    def is_unordered(self) -> bool:
+        """Whether the serving state may be the later one, so that a step could delete data or revive access."""
+        return self.rule.startswith(UNORDERED)
+
+    @property
+    def rule_name(self) -> str:
+        """The first of the rule's `owned`."""
+        return self.rule.removeprefix(UNORDERED)
+
+    def as_unordered(self) -> Difference:
+        """Return this difference with `is_unordered`."""
+        return msgspec.structs.replace(self, rule=UNORDERED + self.rule_name)
+
     def find_rule(self, plugins: Declarations) -> MergeRule | None:
         """Return the rule, or None if this node lacks its plugin."""
-        return next((rule for rule in rules_of(plugins, self.mount) if rule.owned[0] == self.rule), None)
+        return next((rule for rule in rules_of(plugins, self.mount) if rule.owned[0] == self.rule_name), None)
 
     async def load_object(self, txn: Transaction, digest: str) -> ChangedObject:
         """Return the object with its replaced records. Raises BadRecord."""
@@ -69,14 +80,14 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
         records = decode_record(b"".join(parts), dict[str, bytes | None], "the records that a restore replaced")
         return ChangedObject(name=self.name, path=self.path, records=records)
 
-    def encode(self, txn: Transaction, records: Records) -> dict[str, bytes]:
-        """Return what is stored, by path. Clients see the digest, so it is salted with an encrypted name."""
+    def encode(self, txn: Transaction, records: Records) -> tuple[str, dict[str, bytes]]:
+        """Return the digest, and what is stored by path. Clients see it, so it is salted with an encrypted name."""
         encoded = msgspec.msgpack.encode(dict(sorted(records.items())))
         digest = hashlib.sha256(txn.physical(self.mount.prefix) + self.name.encode() + encoded).hexdigest()[:32]
         stored = {f"{PREFIX}/{DIFFERENCES}/{digest}": msgspec.msgpack.encode(self)}
         for number, start in enumerate(range(0, len(encoded), _PART_BYTES)):
             stored[f"{PREFIX}/{REPLACED}/{digest}/{number}"] = encoded[start : start + _PART_BYTES]
-        return stored
+        return digest, stored
 
     async def find_mount(self, txn: Transaction) -> MountRef | None:
         """Return the object's mount or, if that does not exist, one of its type at its path."""
@@ -115,33 +126,3 @@ def core_stores(scope: Scope) -> Sequence[MountRef]:
 def rules_of(plugins: Declarations, mount: MountRef) -> Sequence[MergeRule]:
     """Return the rules that apply to a mount after a restore."""
     return [rule for rule in _CORE_RULES.get(mount.type) or plugins.hooks(mount).merge_rules if rule.after_restore]
-
-
-class DroppedRecords:
-    """The records that a state lacks because of a restore, and not because someone deleted them."""
-
-    def __init__(self, record: bytes | None) -> None:
-        record = record or b""
-        starts = range(0, len(record), _DIGEST_BYTES)
-        self._digests = dict.fromkeys(record[start : start + _DIGEST_BYTES] for start in starts)
-
-    def includes(self, path: str, record: bytes) -> bool:
-        """Return whether a restore removed this record, and not another with its path."""
-        return _digest(path, record) in self._digests
-
-    def add(self, path: str, record: bytes) -> None:
-        """Note that a restore removes a record."""
-        self._digests[_digest(path, record)] = None
-
-    def discard(self, path: str, record: bytes | None) -> None:
-        """Forget a record that exists again, or that someone had deleted."""
-        if record is not None:
-            self._digests.pop(_digest(path, record), None)
-
-    def encode(self) -> bytes:
-        """Return the record."""
-        return b"".join(list(self._digests)[-_DROPPED_MAX:])
-
-
-def _digest(path: str, record: bytes) -> bytes:
-    return hashlib.sha256(path.encode(errors="surrogatepass") + b"\0" + record).digest()[:_DIGEST_BYTES]

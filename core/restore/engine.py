@@ -37,9 +37,9 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.side_effects import NothingDone, SideEffect
 from holdfast.core.restore.difference_repair import evaluate, listing_context, repair_difference
-from holdfast.core.restore.differences import DIFFERENCES, delete_difference
+from holdfast.core.restore.differences import delete_difference
 from holdfast.core.restore.passwords import PasswordRepair
-from holdfast.core.restore.records import FOLDERS, LEASES, MOUNTS, PREFIX, Declarations, RetainedMount
+from holdfast.core.restore.records import DIFFERENCES, FOLDERS, LEASES, MOUNTS, PREFIX, Declarations, RetainedMount
 from holdfast.core.restore.report import UNCOMPARED, Action, load_finding, load_lease
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Sealed
 from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction

@@ -33,6 +33,8 @@ LEASES = "lease"
 MOUNTS = "mount"
 REMOVALS = "removal"
 COPIES = "copy"
+DIFFERENCES = "difference"
+"""See `differences.py`."""
 
 FOLDERS = (ROOTS, PASSWORDS, LEASES, MOUNTS, REMOVALS)
 """In the order of their repair, because the other steps log in with the root credentials."""

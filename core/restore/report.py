@@ -20,8 +20,8 @@ from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason,
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.restore.comparison import record_names
 from holdfast.core.restore.difference_repair import evaluate, listing_context
-from holdfast.core.restore.differences import DIFFERENCES
 from holdfast.core.restore.records import (
+    DIFFERENCES,
     FOLDERS,
     LEASES,
     MOUNTS,
@@ -34,6 +34,7 @@ from holdfast.core.restore.records import (
     RetainedMount,
     fingerprint,
 )
+from holdfast.core.restore.rotation_holds import find_any_hold
 from holdfast.storage.transaction import Transaction
 
 UNCOMPARED = "uncompared"
@@ -88,7 +89,12 @@ def attention_checks(plugins: Declarations, txn: Transaction) -> Sequence[Record
         async for digest in scan(txn, f"{PREFIX}/{DIFFERENCES}"):
             evaluation = await txn.unchecked(evaluate(plugins, listing_context(context.now), digest, txn))
             if evaluation is not None and evaluation.plan.remaining:
-                detail = f"a restore removed later keys, or revived keys or credentials; see {_COMMAND}"
+                detail = "a restore removed later keys, or revived keys or credentials"
+                if until := await txn.unchecked(find_any_hold(txn, context.now)):
+                    detail += (
+                        f". Keys with later versions do not rotate or renew by themselves until {until.isoformat()}"
+                    )
+                detail += f"; see {_COMMAND}"
                 yield Item(Subject.singleton(Kind.KEY, "sys/restore-repair"), Reason.RESTORED, detail=detail)
                 return
 

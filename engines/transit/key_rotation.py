@@ -27,6 +27,11 @@ from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
 ROTATIONS = 20
 """The maximum number of keys rotated in one periodic step. An RSA key ends the step, because it can take seconds."""
 
+_HELD = (
+    "the rotation waits until {}, because a restore removed later versions: adopt them with"
+    " `holdfast operator raft snapshot repair -adopt-keys`, or discard them with -keep-restored"
+)
+
 log = structlog.stdlib.get_logger(__name__)
 
 
@@ -56,6 +61,9 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
         if correct_entry(view, entry, due):
             return True
         if key is None or due is None or due > context.now:
+            return False
+        if until := await context.rotation_hold(f"keys/{name}"):
+            await _record_error(view, name, key, _HELD.format(until.isoformat()))
             return False
         if key.in_hsm:
             in_hsm.append((name, key))

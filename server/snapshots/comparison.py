@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from pathlib import Path
+from datetime import datetime
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.snapshot.amendments import Amendments
+from holdfast.cluster.snapshot.amendments import Amendments, Restoring
 from holdfast.core.plugin.names import paced
 from holdfast.core.restore.comparison import Comparison
+from holdfast.core.restore.lineage import Position
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import Unavailable
 from holdfast.server.snapshots.indexed_file import IndexedFile
@@ -26,8 +27,10 @@ class SnapshotComparer:
         self._begin = begin
         self._runtime = runtime
 
-    async def compare(self, path: Path, keyring: Keyring, barrier: Barrier | None) -> Amendments:
+    async def compare(self, restoring: Restoring, keyring: Keyring, barrier: Barrier | None) -> Amendments:
         """Implements `amendments.Compare`."""
+        path = restoring.path
+        metadata = restoring.metadata
         try:
             file = await asyncio.to_thread(IndexedFile, path)
         except OSError as error:
@@ -40,6 +43,10 @@ class SnapshotComparer:
             self._plugins,
             replaced=self._begin,
             snapshot=lambda: Transaction(file, decrypting),
+            position=Position(
+                cluster_id=metadata.cluster_id, index=metadata.index, saved=datetime.fromisoformat(metadata.created)
+            ),
+            restore_id=restoring.restore_id,
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
         )

@@ -23,6 +23,12 @@ MUTANTS = (
         ),
     ),
     Mutant(
+        "replaced_state_counts_as_later",
+        "after a return to the safety copy, the repair brings back deleted keys and disables current ones",
+        Edit("core/restore/lineage.py", "relate", "snapshot.branch == replaced.branch", "True"),
+        ("tests/unit/core/restore/test_second_restore.py::test_return_lists_no_deletion_backwards", _LEDGER),
+    ),
+    Mutant(
         "repair_sets_the_newer_password",
         "the repair sets a password that an administrator has replaced in the database",
         Edit(

@@ -42,6 +42,8 @@ async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: Periodi
                 return False
             await store.remove(view, name, managed)
             context.audit(effects.PURGE, {"name": name})
+        elif await context.rotation_hold(f"managed/certificates/{name}"):
+            return False
         elif not await store.move_versions(view, name, managed):
             await _renew(hsm, planned, context, view, name, managed)
         return True

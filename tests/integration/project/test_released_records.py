@@ -28,7 +28,10 @@ GATED: dict[str, str] = {
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
-SEPARATE: dict[str, str] = {}
+SEPARATE: dict[str, str] = {
+    "core.restore.lineage:Lineage": "local/restore/lineage: it counts only with the ID of the restore that wrote it",
+    "core.restore.lineage:Position": "part of Lineage",
+}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {

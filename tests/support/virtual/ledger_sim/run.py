@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 from unittest import mock
 
 from support.virtual.ledger_sim import steps
 from support.virtual.ledger_sim.interruptions import run_command
-from support.virtual.ledger_sim.ledger import World
+from support.virtual.ledger_sim.ledger import Entry, World
 from support.virtual.ledger_sim.pairs import Pairs
 from support.virtual.replication_sim.environment import Violation
 from support.virtual.replication_sim.runner import Result, simulate
@@ -42,16 +42,68 @@ async def _run(world: World) -> None:
         await world.check(site)
 
 
+class _Snapshot(NamedTuple):
+    name: str
+    file: bytes
+    verdicts: dict[Entry, bool]
+
+
+async def _save(world: World, site: Site, name: str) -> _Snapshot:
+    world.trace.add(f"{name} is saved")
+    await asyncio.sleep(1)  # its time is in whole seconds, and the order within that second is unknown
+    file = await save(site)
+    await asyncio.sleep(1)
+    return _Snapshot(
+        name, file, {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
+    )
+
+
+async def _restore_some(world: World, site: Site) -> _Snapshot:
+    """Restore one or more snapshots, and return the last."""
+    snapshots = []
+    for name in ("the first snapshot", "the second snapshot"):
+        snapshots.append(await _save(world, site, name))
+        await steps.work(world, site)
+        if world.chance(0.3):
+            await steps.let_time_pass(world, site)
+            await steps.work(world, site, 2)
+    further = world.rng.choices(range(3), (1, 1, 2), k=world.rng.choice((0, 1, 1, 2)))
+    chosen = [world.rng.randrange(2), *further]
+    password_steps = [steps.read_password, steps.rotate_password]
+    if chosen[-1] != len(snapshots):  # the safety copy has the leaked password, and nothing tells of its reset
+        password_steps.append(steps.reset_leaked_password)
+    await world.rng.choice(password_steps)(world, site)
+    copy = await _save(world, site, "the safety copy")
+    snapshots.append(copy)
+    has_written = False
+    for number, snapshot in enumerate(snapshots[index] for index in chosen):
+        if number and world.chance(0.4):
+            has_written = True
+            await steps.work(world, site, 3)
+        world.trace.add(f"{snapshot.name} is restored")
+        await run_command(world, partial(restore, site, snapshot.file, skip_safety_copy=True), site)
+        world.counts["second restores" if number else "restores"] += 1
+    if snapshot is copy:
+        world.counts["returns"] += 1
+        if not has_written and (listed := await _differences(world, site)):
+            raise Violation(f"return: nothing was written in between, but {listed} are listed")
+    return snapshot
+
+
+async def _delay_repair(world: World, site: Site) -> None:
+    async def colliding() -> set[str]:
+        return {one["path"] for one in await _differences(world, site) if one["action"] == "recover"}
+
+    before = await colliding()
+    await steps.let_time_pass(world, site)
+    if paths := await colliding() - before:
+        raise Violation(f"collision: scheduled work has used the version numbers of {sorted(paths)}")
+
+
 async def _restore(world: World, site: Site) -> Site:
-    world.trace.add("a snapshot is saved")
-    snapshot = await save(site)
-    saved = {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
-    await steps.work(world, site)
-    await world.rng.choice((steps.read_password, steps.rotate_password, steps.reset_leaked_password))(world, site)
-    for _ in range(world.rng.choice((1, 1, 2))):
-        world.trace.add("the snapshot is restored")
-        await run_command(world, partial(restore, site, snapshot, skip_safety_copy=True), site)
-        world.counts["restores"] += 1
+    saved = (await _restore_some(world, site)).verdicts
+    if world.chance(0.3):
+        await _delay_repair(world, site)
     warnings = await run_command(world, partial(repair, site), site)
     if any("retry in a minute" in warning for warning in warnings):  # an interrupted rotation may still be running
         await asyncio.sleep(60)
@@ -69,20 +121,36 @@ async def _restore(world: World, site: Site) -> Site:
         ids = [difference["id"] for difference in await _differences(world, site)]
         world.trace.add(f"repair: {names}")
         await run_command(world, partial(site.write, f"{REPAIR}/apply", ids=ids, **dict.fromkeys(names, True)), site)
+    # One history's deletion also covers the versions that were adopted from another.
+    if ids := [difference["id"] for difference in await _differences(world, site) if difference["action"] == "retire"]:
+        await site.write(f"{REPAIR}/apply", ids=ids, retire_revived=True)
     for difference in await _differences(world, site):
         if difference["action"] != "recover":
             raise Violation(f"repair: {difference} remains")
+        if "-recover-as=" in difference["detail"]:
+            await _decide(world, site, difference)
+            continue
         await _recover(world, site, difference["path"], partial(site.write, f"{REPAIR}/apply", ids=[difference["id"]]))
     if remaining := await _differences(world, site):
         raise Violation(f"repair: {remaining} remain")
     return site
 
 
+async def _decide(world: World, site: Site, difference: dict[str, Any]) -> None:
+    """One history deleted a key that the other changed or replaced. Take it if clients miss it."""
+    world.counts["unordered differences"] += 1
+    entries = [entry for entry in world.entries if entry.path == difference["path"] and world.should_work(entry)]
+    if all([await entry.works(site) for entry in entries]):
+        await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])
+    else:
+        await site.write(f"{REPAIR}/apply", ids=[difference["id"]], recover_as=difference["path"].rpartition("/")[2])
+
+
 async def _differences(world: World, site: Site) -> list[dict[str, Any]]:
     differences = (await read(site, REPAIR))["differences"]
     for difference in differences:
         world.trace.add(f"  {difference['action']} {difference['path']}: {difference['detail']}")
-    return sorted(differences, key=lambda difference: difference["path"])
+    return sorted(differences, key=lambda difference: (difference["path"], -difference["age"]))
 
 
 async def _fail_over(world: World, london: Site) -> Site:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 
 from cryptography import x509
@@ -15,6 +16,8 @@ TEXT = "aGk="
 CARD = "4111-1111-1111-1111"
 ACCOUNT = "db/static-roles/app"
 KEY_TYPES = {"orders": "aes256-gcm96", "invoices": "chacha20-poly1305", "releases": "ed25519"}
+ROTATING_KEY = "orders"
+ROTATION_PERIOD_S = 3600
 TRANSFORMATIONS = {
     "cards": {"type": "fpe", "template": "builtin/creditcardnumber", "tweak_source": "internal"},
     "vault": {"type": "tokenization"},
@@ -33,7 +36,8 @@ async def install(world: World, site: Site) -> None:
     await site.write("db/config/main", plugin_name=PLUGIN, allowed_roles="*", **login)
     await site.write(ACCOUNT, db_name="main", username="app", rotation_period="720h")
     await read_password(world, site)
-    await use_key(world, site, "orders")
+    await use_key(world, site, ROTATING_KEY)
+    await site.write(f"transit/keys/{ROTATING_KEY}/config", auto_rotate_period=ROTATION_PERIOD_S)
 
 
 async def use_key(world: World, site: Site, name: str = "") -> Entry:
@@ -65,6 +69,15 @@ async def rotate_key(world: World, site: Site) -> Entry:
     path = (await use_key(world, site)).path
     await site.write(f"{path}/rotate")
     return await use_key(world, site, path.rpartition("/")[2])
+
+
+async def let_time_pass(world: World, site: Site) -> None:
+    """Move every clock past the period of the key that rotates by itself, and wait for the periodic task."""
+    world.trace.add("an hour passes")
+    world.counts["hours"] += 1
+    for cluster in world.clusters:
+        cluster.clock_error_s += ROTATION_PERIOD_S
+    await asyncio.sleep(65)
 
 
 async def retire_versions(world: World, site: Site) -> None:

@@ -121,7 +121,7 @@ def test_later_credential_is_reported_until_it_is_revoked(new: str, way: str) ->
         await repair(site, dismiss=True)
         await site.write(f"{REPAIR}/apply", ids=(await read(site, REPAIR))["obsolete"])
         await asyncio.sleep(30)
-        assert not await walk(begin(site), "local/restore")
+        assert list(await walk(begin(site), "local/restore")) == ["lineage"]
         assert not await walk(begin(site), "shared/ns")
         assert len(await begin(site).list("shared/mount")) == 1
 

@@ -1,0 +1,31 @@
+"""Corrections of snapshot restores and their repair."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="second restores",
+        change="A second restore compares with the history that clients last wrote. If the order is unknown, as for a"
+        " snapshot from before a restore by 0.7.0, `snapshot repair` lists `manual` instead of `retire`, and `recover`"
+        " instead of `adopt`",
+        action="Finish the repair of a restore before you upgrade. Otherwise follow the details of each difference",
+        reason="safety",
+        check="your restore procedure",
+    ),
+    Correction(
+        area="rotation after a restore",
+        change="A transit key or managed certificate with versions to adopt does not rotate or renew by itself for up"
+        " to 24 hours after a restore",
+        action="Run `snapshot repair` with `-adopt-keys` or `-keep-restored` soon after a restore",
+        reason="safety",
+        check="your restore procedure",
+    ),
+    Correction(
+        area="unsent revocations of leases",
+        change="`unsent list` shows an unfinished revocation by prefix as one change for each lease, instead of"
+        " `sys/leases/revoke-prefix`. It spares the leases that were issued after the promotion",
+        action="Select such changes by `sys/leases/` and the prefix",
+        reason="safety",
+        check="your failover procedure",
+    ),
+)

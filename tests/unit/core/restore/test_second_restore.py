@@ -1,0 +1,249 @@
+"""A second restore compares with the history that clients last wrote, and a rotation waits for the repair."""
+
+import asyncio
+from typing import Any
+from unittest import mock
+
+import pytest
+from support.virtual.restored_sites import REPAIR, read, restore, run_with_plugins, save
+from support.virtual.simulated_sites import Site
+
+from holdfast.auth.approle import ApproleMethod
+from holdfast.core.restore import comparison, dropped, past
+from holdfast.core.restore.rotation_holds import HOLD
+from holdfast.engines.pki import PkiEngine
+from holdfast.engines.transform import TransformEngine
+from holdfast.engines.transit import TransitEngine
+from holdfast.storage import compatibility
+from holdfast.storage.transaction import Transaction
+
+TEXT = "aGk="
+CARD = "transform/transformation/card"
+KEY = "transit/keys/x"
+
+
+def on_one_node(test: Any) -> Any:
+    async def mount_and_run(site: Site) -> None:
+        for kind in ("transit", "transform"):
+            await site.write(f"sys/mounts/{kind}", type=kind)
+        await site.write("transform/role/r", transformations="card")
+        await site.write(CARD, type="tokenization", allowed_roles="r")
+        await site.write(KEY)
+        await test(site)
+
+    return lambda: run_with_plugins(mount_and_run, TransitEngine, PkiEngine, TransformEngine, ApproleMethod)
+
+
+async def listed(site: Site) -> list[str]:
+    return sorted(f"{entry['action']} {entry['path']}" for entry in (await read(site, REPAIR))["differences"])
+
+
+async def send_differences(site: Site, route: str = "apply", **flags: Any) -> None:
+    differences = sorted((await read(site, REPAIR))["differences"], key=lambda entry: -entry["age"])
+    await site.write(f"{REPAIR}/{route}", ids=list(dict.fromkeys(entry["id"] for entry in differences)), **flags)
+
+
+async def delete(site: Site, path: str, **data: Any) -> None:
+    await site.cluster.request("delete", path, data, token=site.token)
+
+
+async def delete_key(site: Site, path: str = KEY) -> None:
+    await site.write(f"{path}/config", deletion_allowed=True)
+    await delete(site, path)
+
+
+async def encode(site: Site, value: str = "a") -> str:
+    return (await site.write("transform/encode/r", value=value))["encoded_value"]
+
+
+async def start_mfa(site: Site) -> dict[str, str]:
+    method = await site.write("identity/mfa/method/totp", issuer="shop", qr_size=0)
+    entity = await site.write("identity/entity", name="ann")
+    factor = {"method_id": method["method_id"], "entity_id": entity["id"]}
+    await site.write("identity/mfa/method/totp/admin-generate", **factor)
+    await asyncio.sleep(2)
+    return factor
+
+
+async def enroll_again(site: Site, factor: dict[str, str]) -> None:
+    for route in ("admin-destroy", "admin-generate"):
+        await site.write(f"identity/mfa/method/totp/{route}", **factor)
+
+
+async def pass_time(site: Site, seconds: float) -> None:
+    site.cluster.clock_error_s += seconds
+    await asyncio.sleep(65)
+
+
+@on_one_node
+async def test_return_lists_no_deletion_backwards(site: Site) -> None:
+    token = await encode(site)
+    factor = await start_mfa(site)
+    snapshot = await save(site)
+    await delete_key(site)
+    await delete(site, "transform/tokens/r", token=token)
+    await enroll_again(site, factor)
+    copy = await save(site)
+    await restore(site, snapshot)
+    assert len(await listed(site)) == 4
+    await restore(site, copy)
+    assert await listed(site) == []
+
+
+@on_one_node
+async def test_return_lists_what_was_written_in_between(site: Site) -> None:
+    snapshot = await save(site)
+    await site.write("transit/keys/later")
+    await site.write("transit/keys/adopted")
+    copy = await save(site)
+    await restore(site, snapshot)
+    (adopted,) = [one["id"] for one in (await read(site, REPAIR))["differences"] if one["path"].endswith("adopted")]
+    await site.write(f"{REPAIR}/apply", ids=[adopted], adopt_keys=True)
+    await delete_key(site, "transit/keys/adopted")
+    await delete_key(site)
+    await encode(site)
+    await restore(site, copy)
+    assert await listed(site) == [f"adopt {CARD}", "retire transit/keys/adopted", f"retire {KEY}"]
+
+
+@on_one_node
+async def test_return_keeps_the_mfa_key_of_its_own_history(site: Site) -> None:
+    factor = await start_mfa(site)
+    snapshot = await save(site)
+    await asyncio.sleep(1)
+    await enroll_again(site, factor)
+    copy = await save(site)
+    await restore(site, snapshot)
+    await enroll_again(site, factor)
+    await restore(site, copy)
+    assert [entry.split()[0] for entry in await listed(site)] == ["manual"]
+
+
+@on_one_node
+async def test_return_after_dismissal_deletes_nothing_beyond_the_limits(site: Site) -> None:
+    snapshot = await save(site)
+    for value in "abc":
+        await encode(site, value)
+    copy = await save(site)
+    with mock.patch.object(dropped, "_DROPPED_MAX", 1):
+        await restore(site, snapshot)
+        await send_differences(site, "dismiss")
+        await restore(site, copy)
+        assert await listed(site) == []
+        with mock.patch.object(comparison, "ADDED_BYTES_MAX", 1):
+            await restore(site, snapshot)
+        await restore(site, copy)
+    assert await listed(site) == []
+
+
+@on_one_node
+async def test_newer_snapshot_after_an_older_one_lists_only_real_deletions(site: Site) -> None:
+    await site.write("sys/auth/approle", type="approle")
+    await site.write("auth/approle/role/app", role_id="app", secret_id_num_uses=9)
+    monday = await save(site)
+    used, destroyed = [await site.write("auth/approle/role/app/secret-id") for _ in range(2)]
+    await site.write("transit/keys/rotated")
+    tuesday = await save(site)
+    await site.write("auth/approle/login", role_id="app", secret_id=used["secret_id"])
+    await site.write("auth/approle/role/app/secret-id/destroy", secret_id=destroyed["secret_id"])
+    await site.write("transit/keys/rotated/rotate")
+    await restore(site, monday)
+    await restore(site, tuesday)
+    revived = f"retire auth/approle/role/app/secret-id-accessor/{destroyed['secret_id_accessor']}"
+    assert await listed(site) == ["adopt transit/keys/rotated", revived]
+
+
+@on_one_node
+async def test_older_snapshot_after_a_newer_one_offers_no_deleted_key(site: Site) -> None:
+    monday = await save(site)
+    await site.write("transit/keys/deleted")
+    tuesday = await save(site)
+    await delete_key(site, "transit/keys/deleted")
+    await restore(site, tuesday)
+    await restore(site, monday)
+    assert await listed(site) == []
+
+
+@on_one_node
+async def test_key_that_one_history_deleted_and_the_other_changed_returns_only_by_name(site: Site) -> None:
+    path = "identity/oidc/key/k"
+    await site.write(path, algorithm="EdDSA")
+    snapshot = await save(site)
+    await delete(site, path)
+    copy = await save(site)
+    await restore(site, snapshot)
+    await site.write(f"{path}/rotate")
+    await restore(site, copy)
+    await send_differences(site, adopt_keys=True, retire_revived=True)
+    assert await listed(site) == [f"recover {path}"]
+    await send_differences(site, recover_as="k")
+    assert (await read(site, path))["algorithm"] == "EdDSA"
+    assert await listed(site) == []
+
+
+@on_one_node
+async def test_unknown_order_deletes_nothing(site: Site) -> None:
+    snapshot = await save(site)
+    token = await encode(site)
+    copy = await save(site)
+    with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):  # as an older release restores
+        await restore(site, snapshot)
+    await send_differences(site, "dismiss")
+    await restore(site, copy)
+    await send_differences(site, adopt_keys=True, retire_revived=True)
+    assert await listed(site) == [f"manual {CARD}"]
+    assert await site.write("transform/decode/r", value=token) == {"decoded_value": "a"}
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_digests_for_release_0_7_0_are_stored_only_while_it_may_run(
+    is_upgraded: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(compatibility, "orders_restores", lambda _level: is_upgraded)
+
+    async def test(site: Site) -> None:
+        snapshot = await save(site)
+        await encode(site)
+        await restore(site, snapshot)
+        node = site.cluster.running_node()
+        assert (
+            await Transaction(node.consensus.raft, node.consensus.barrier()).get(dropped.DROPPED_PATH) is None
+        ) == is_upgraded
+
+    on_one_node(test)()
+
+
+@on_one_node
+async def test_overdue_rotation_and_renewal_wait_for_the_adoption(site: Site) -> None:
+    certificate = "team/pki/managed/certificates/web"
+    key = f"team/{KEY}"
+    await site.write("sys/namespaces/team")
+    for kind in ("pki", "transit"):
+        await site.write(f"team/sys/mounts/{kind}", type=kind)
+    await site.write(certificate, subject="CN=web", key_type="ec", months=1, renewed_at_percent=1)
+    await site.write(key, auto_rotate_period="1h")
+    snapshot = await save(site)
+    await pass_time(site, 86400)
+    ciphertext = (await site.write("team/transit/encrypt/x", plaintext=TEXT))["ciphertext"]
+    await restore(site, snapshot)
+    await pass_time(site, 3600)
+    assert await listed(site) == [f"adopt {certificate}", f"adopt {key}"]
+    items = {item["path"]: item for item in (await read(site, "sys/attention"))["items"]}
+    assert "by themselves until 20" in items[REPAIR]["detail"]
+    await send_differences(site, adopt_keys=True)
+    assert (await site.write("team/transit/decrypt/x", ciphertext=ciphertext))["plaintext"] == TEXT
+
+
+@on_one_node
+async def test_rotation_continues_after_a_dismissal_or_a_day(site: Site) -> None:
+    await site.write(f"{KEY}/config", auto_rotate_period="1h")
+    snapshot = await save(site)
+    for is_dismissed in (True, False):
+        await site.write(f"{KEY}/rotate")
+        await restore(site, snapshot)
+        await pass_time(site, 3600)
+        assert (await read(site, KEY))["latest_version"] == 1
+        if is_dismissed:
+            await send_differences(site, "dismiss")
+        await pass_time(site, 0 if is_dismissed else HOLD.total_seconds())
+        assert (await read(site, KEY))["latest_version"] == 2
