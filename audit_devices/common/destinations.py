@@ -32,6 +32,10 @@ _RESOLVE_TIMEOUT_S = 1.0
 
 _Identity = tuple[int, int]
 
+_known_roots: dict[tuple[str, tuple[str, ...]], list[_Root]] = {}
+"""Where each protected path was last seen to lead. Like the path's thread, this belongs to the process: while that
+thread hangs, no other object can look."""
+
 
 @dataclass(frozen=True)
 class Destinations:
@@ -46,9 +50,6 @@ class Destinations:
     shared: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The directories in `protected` that may also hold audit logs, each with the patterns of the node's own entries
     whose names could be mistaken for a log's."""
-
-    _known_roots: dict[str, list[_Root]] = field(default_factory=dict, init=False, repr=False, compare=False)
-    """Where each protected path led when it last responded."""
 
     def check_stdout(self) -> None:
         """Reject standard output unless it is allowed."""
@@ -75,7 +76,7 @@ class Destinations:
     def lists(self, path: Path | str) -> bool:
         """Return whether `allowed` names the path, or a directory that contains it."""
         real = _resolve(path)
-        return any(entry.startswith("/") and real.is_relative_to(_resolve(entry)) for entry in self.allowed or ())
+        return any(entry.startswith("/") and _is_within(real, entry) for entry in self.allowed or ())
 
     def check_unprotected(self, path: Path | str, option: str) -> None:
         """Reject a path that leads to one of the node's own files, or into one of its directories."""
@@ -87,29 +88,58 @@ class Destinations:
                 " choose a separate directory, such as /var/log/holdfast"
             )
 
-    def _roots(self) -> Iterator[_Root]:
-        """Yield the protected paths. One that hangs, such as a share for snapshots, must not stop every device.
-
-        It stays protected under its name, and wherever it led when it last responded.
-        """
+    def locate_protected(self) -> None:
+        """Learn where the protected paths lead. Call it at startup, so that they stay protected if they hang later."""
         for name in self.protected:
             reserved = self.shared.get(name, _EVERY_NAME)
-            try:
-                roots = call_for_path(("protected", name), partial(_find_roots, name, reserved), _RESOLVE_TIMEOUT_S)
-            except TimeoutError:
-                roots = self._known_roots.get(name) or [_Root(Path(name).absolute(), reserved, None)]
-            self._known_roots[name] = roots
-            yield from roots
+            if (name, reserved) not in _known_roots:
+                _find_roots(name, reserved)
+
+    def _roots(self) -> Iterator[_Root]:
+        for name in self.protected:
+            yield from _find_roots(name, self.shared.get(name, _EVERY_NAME))
+
+
+def _is_within(real: Path, entry: str) -> bool:
+    """Return whether a resolved path is in an allowed one. One that hangs allows only what is under its name."""
+    if real.is_relative_to(entry):
+        return True
+    try:
+        return real.is_relative_to(call_for_path(("allowed", entry), partial(_resolve, entry), _RESOLVE_TIMEOUT_S))
+    except TimeoutError:
+        return False
 
 
 def _find_roots(name: str, reserved: tuple[str, ...]) -> list[_Root]:
-    """Return a protected path, and the targets of links in it, such as a database moved to another disk."""
+    """Return a protected path, and the targets of links in it, such as a database moved to another disk.
+
+    One that hangs, such as a share for snapshots, must not stop every device. It stays protected under its name, and
+    wherever it was last seen to lead.
+    """
+    try:
+        return call_for_path(("protected", name, reserved), partial(_follow_links, name, reserved), _RESOLVE_TIMEOUT_S)
+    except TimeoutError:
+        return [_Root(Path(name).absolute(), reserved, None), *_known_roots.get((name, reserved), ())]
+
+
+def _follow_links(name: str, reserved: tuple[str, ...]) -> list[_Root]:
+    """Record each root as soon as it is known, because the next link may hang."""
+    known = _known_roots.setdefault((name, reserved), [])
     real = _resolve(name)
     root = _Root(real, reserved, _identity(real))
-    targets = []
+    known.append(root)
+    links = []
     with contextlib.suppress(OSError), os.scandir(name) as entries:
-        targets = [_resolve(entry.path) for entry in entries if entry.is_symlink() and root.owns(entry.name)]
-    return [root, *(_Root(target, _EVERY_NAME, _identity(target)) for target in targets)]
+        links = [entry.path for entry in entries if entry.is_symlink() and root.owns(entry.name)]
+    for link in links:
+        with contextlib.suppress(OSError):
+            known.append(_Root(Path(os.path.normpath(real / Path(link).readlink())), _EVERY_NAME, None))
+    roots = [root]
+    for target in map(_resolve, links):
+        roots.append(_Root(target, _EVERY_NAME, _identity(target)))
+        known.append(roots[-1])
+    _known_roots[name, reserved] = list(roots)
+    return roots
 
 
 @dataclass(frozen=True)

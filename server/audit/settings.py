@@ -67,6 +67,8 @@ def device_settings(settings: AuditSettings, node_id: str, own: OwnPaths, data_d
     allowed = settings.allowed_destinations
     if allowed is not None:
         allowed = tuple(entry.replace("{node_id}", node_id) for entry in allowed)
+    for shared in (own.shared, {}):
+        Destinations(own.protected, shared=shared).locate_protected()
     types = _device_types(own, allowed)
     declared = {_path(entry): _declare(entry, own) for entry in settings.devices}
     if isinstance(settings, DiscardingAuditSettings):
