@@ -8,12 +8,14 @@ import errno
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from holdfast.audit_devices.common.options import reload_tls_context
 from holdfast.common.network.connect import connect_first, tls_handshake, verifies_name
 from holdfast.common.network.race import socket_address
 from holdfast.common.network.resolver import SERVER_NAMES, Resolved
+from holdfast.common.path_threads import run_for_path
 
 DATAGRAM_BYTES_MAX = 65_000
 """The line limit for UDP, which leaves space for the framing in one datagram."""
@@ -69,7 +71,7 @@ class Streams:
     async def _open(self, timeout_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if isinstance(self._target, str):
             async with asyncio.timeout(timeout_s):
-                return await asyncio.open_unix_connection(self._target)
+                return await asyncio.open_unix_connection(sock=await _connect_unix(self._target, socket.SOCK_STREAM))
         host, port = self._target
         stream = await connect_first(await _resolve(host, self._tls), port, timeout_s)
         with contextlib.suppress(OSError):  # the first write reports a reset
@@ -105,6 +107,25 @@ class Framing(Protocol):
     def __call__(self, line: bytes, /) -> bytes: ...
 
 
+async def _connect_unix(path: str, kind: socket.SocketKind) -> socket.socket:
+    """Connect in the path's thread. Even a non-blocking socket waits for the file system to find the path."""
+    connect = partial(_connect, socket.AF_UNIX, kind, path)
+    return await run_for_path(("audit connection", path), connect, undo=socket.socket.close)
+
+
+def _connect(family: int, kind: socket.SocketKind, address: tuple[object, ...] | str) -> socket.socket:
+    """Return a non-blocking socket that needs no handshake: for datagrams, or a Unix socket."""
+    opened = socket.socket(family, kind | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+    try:
+        if kind == socket.SOCK_DGRAM:
+            opened.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * DATAGRAM_BYTES_MAX)
+        opened.connect(address)
+    except BaseException:
+        opened.close()
+        raise
+    return opened
+
+
 async def _resolve(host: str, tls: ssl.SSLContext | None = None) -> Resolved:
     return await SERVER_NAMES.resolve_async(host, verified=verifies_name(tls))
 
@@ -130,26 +151,18 @@ class Datagrams:
         self._address = ""
         self.acknowledges = False
 
-    async def connect(self, timeout_s: float) -> bool:  # noqa: ARG002
+    async def connect(self, timeout_s: float) -> bool:
         if self._socket is not None and not _has_moved(self._target, self._address):
             return False
         await self.close()
-        family: int = socket.AF_UNIX
-        address: tuple[object, ...] | str
         if isinstance(self._target, str):
-            address = self._target
+            async with asyncio.timeout(timeout_s):
+                self._socket = await _connect_unix(self._target, socket.SOCK_DGRAM)
         else:
             host, port = self._target
             family, address = socket_address((await _resolve(host)).addresses[0], port)
             self._address = str(address[0])
-        opened = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
-        try:
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * DATAGRAM_BYTES_MAX)
-            opened.connect(address)
-        except BaseException:
-            opened.close()
-            raise
-        self._socket = opened
+            self._socket = _connect(family, socket.SOCK_DGRAM, address)
         return True
 
     async def send(self, lines: Sequence[bytes]) -> None:
