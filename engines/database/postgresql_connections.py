@@ -22,6 +22,7 @@ from holdfast.common.memory_file import memory_file
 from holdfast.common.network.address_file import is_numeric
 from holdfast.common.network.connect import find_reachable, is_too_old
 from holdfast.common.network.race import KEEPALIVE_PROBES, KEEPALIVE_S
+from holdfast.common.path_threads import call_for_path, probe_file
 from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
@@ -41,6 +42,8 @@ from holdfast.proto.errors import (
 
 _PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
 """Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
+
+_FILE_TIMEOUT_S = 1.0
 
 _FORBIDDEN_OPTIONS = ("service", "servicefile", "passfile")
 """Forbidden URL options: they name local files that could redirect the connection."""
@@ -152,7 +155,7 @@ async def connect(target: Target, until: Deadline, *, primary: bool = False, **o
     """Open a connection, trying each server and password. overrides: libpq parameters. Raises NothingDone."""
     with tls_files(target) as files:
         overrides |= files
-        parameters = parse_url(target, "")
+        parameters = _parse_for_login(target, "")
         servers = prefer_working(_split_servers(parameters, primary=primary), _address)
         failures: list[NothingDone] = []
         for number, server in enumerate(servers):
@@ -247,7 +250,7 @@ def _connect_timeout_s(parameters: dict[str, Any], until: Deadline, servers_left
 
 async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, servers_left: int) -> Any:
     for number, password in enumerate(target.passwords, 1):
-        parameters: dict[str, Any] = {**_KEEPALIVE, **parse_url(target, password), **overrides}
+        parameters: dict[str, Any] = {**_KEEPALIVE, **_parse_for_login(target, password), **overrides}
         parameters["connect_timeout"] = _connect_timeout_s(parameters, until, servers_left)
         try:
             return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
@@ -256,6 +259,13 @@ async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, se
                 kind = LoginRejected if _is_wrong_password(error) else NothingDone
                 raise kind(connection_error(error)) from None
     raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
+
+
+def _parse_for_login(target: Target, password: str) -> dict[str, Any]:
+    try:
+        return parse_url(target, password)
+    except Unavailable as error:
+        raise NothingDone(error) from None
 
 
 def _split_servers(parameters: dict[str, Any], *, primary: bool) -> list[dict[str, str]]:
@@ -285,7 +295,7 @@ def _address(server: dict[str, str]) -> str:
 
 
 def parse_url(target: Target, password: str) -> dict[str, Any]:
-    """Parse the URL into libpq connection parameters. Raises InvalidArgument."""
+    """Parse the URL into libpq connection parameters. Raises InvalidArgument, or Unavailable if a file hangs."""
     url, values = target.url, {USERNAME: target.username, PASSWORD: password}
     for placeholder, mark in _PLACEHOLDER_TOKENS.items():
         url = url.replace(placeholder, mark)
@@ -326,11 +336,27 @@ def _check_host_access(parameters: dict[str, Any]) -> None:
             problem = f"must not contain {name}, which Holdfast does not support: remove it"
         elif name == "sslkey" and ":" in value:
             problem = "must not name an OpenSSL engine in sslkey: send the key in the parameter private_key"
-        elif name in FILE_OPTIONS and _is_special_file(value):
+        elif name in FILE_OPTIONS and not _is_usable_file(name, value):
             problem = f"must name a regular file in {name}: correct it, or use tls_ca and tls_certificate_key"
         else:
             continue
         raise InvalidArgument(f"connection_url {problem}", field="connection_url")
+
+
+def _is_usable_file(option: str, name: str) -> bool:
+    """Try a file in its own thread, because libpq reads it on the event loop. Raises Unavailable if it hangs."""
+
+    def inspect() -> bool:
+        if _is_special_file(name):
+            return False
+        probe_file(name)
+        return True
+
+    try:
+        return call_for_path(("database file", name), inspect, _FILE_TIMEOUT_S)
+    except TimeoutError:
+        problem = f"the file in {option} of connection_url does not respond: check its file system on the node"
+        raise Unavailable(problem, details=EXPLAINED) from None
 
 
 def _is_special_file(name: str) -> bool:

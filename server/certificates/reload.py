@@ -18,7 +18,7 @@ from prometheus_client.registry import Collector
 
 from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
-from holdfast.common.path_threads import call_for_path, run_for_path
+from holdfast.common.path_threads import call_for_path, probe_file, run_for_path
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
@@ -35,7 +35,7 @@ LOOK_S = 12 * 3600.0
 POLL_S = 60.0
 """The interval between checks for replaced certificate files, in seconds. Kubernetes sends no signal for them."""
 
-_STAT_TIMEOUT_S = 1.0
+_PROBE_TIMEOUT_S = 1.0
 
 log = structlog.stdlib.get_logger("holdfast.server.certificate_reload")
 
@@ -59,9 +59,7 @@ class Certificates(Collector):
     def reload(self) -> None:
         """Reload the certificate files. On failure, log the reason and keep the current certificates."""
         try:
-            self._versions = call_for_path(
-                self._key, self._file_versions, _STAT_TIMEOUT_S
-            )  # before the loop reads them
+            self._versions = call_for_path(self._key, self._probe_files, _PROBE_TIMEOUT_S)
             now = self._runtime.now()
             preflight.check_certificates(self._config, file=Path("node.yaml"), now=now)
             cluster_cas = ca_names(Path(self._config.cluster.tls.ca_file).read_bytes())
@@ -79,6 +77,13 @@ class Certificates(Collector):
         if await run_for_path(self._key, self._file_versions) != self._versions:
             self.reload()
         return POLL_S
+
+    def _probe_files(self) -> dict[str, tuple[int, int, int]]:
+        """Return the files' versions once they have been read, which the event loop does next."""
+        versions = self._file_versions()
+        for name in versions:
+            probe_file(name)
+        return versions
 
     def _file_versions(self) -> dict[str, tuple[int, int, int]]:
         names = []

@@ -19,12 +19,14 @@ import struct
 import tempfile
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import grpc
 import structlog
 
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.binary.host import rpc
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.process import Child, Executable, Settings
@@ -197,7 +199,7 @@ class Connection:
         self._child = None
 
     async def _start(self, executable: Executable) -> None:
-        shared = self._make_directories()
+        shared = await self._make_directories()
         env = {**_COMMON_ENV, **(_DATABASE_ENV if self.entry.kind == "database" else _BACKEND_ENV)}
         env |= {"PLUGIN_UNIX_SOCKET_DIR": str(shared), "TMPDIR": str(shared)}
         with contextlib.ExitStack() as child_ends:
@@ -219,10 +221,13 @@ class Connection:
         self._spawn(self._drain_stream())
         self._spawn(self._watch_health())
 
-    def _make_directories(self) -> Path:
+    async def _make_directories(self) -> Path:
         """Create the directories of the sockets, and return the one in which the plugin can write."""
-        self._directory = Path(tempfile.mkdtemp(prefix="holdfast-", dir=self._settings.tmpdir))
-        self._resources.push_async_callback(asyncio.to_thread, shutil.rmtree, self._directory, ignore_errors=True)
+        key = ("plugin sockets", self._settings.tmpdir)
+        create = partial(tempfile.mkdtemp, prefix="holdfast-", dir=self._settings.tmpdir)
+        remove = partial(shutil.rmtree, ignore_errors=True)
+        self._directory = Path(await run_for_path(key, create, undo=remove))
+        self._resources.push_async_callback(run_for_path, key, partial(remove, self._directory))
         self._private, shared = self._directory / "node", self._directory / secrets.token_hex(8)
         self._private.mkdir(0o700)
         shared.mkdir(0o700)
