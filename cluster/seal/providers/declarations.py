@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
@@ -19,6 +20,9 @@ _COMMAND = "holdfast operator seal-provider"
 
 _LOCATION = ("address", "endpoint", "region", "vault")
 """The parameters that say where a key is, and not which key it is."""
+
+_REPLICA_ARN = re.compile(r"(arn:[a-z-]+:kms:)[a-z0-9-]+(:[0-9]+:key/mrk-[0-9a-f]+)")
+"""A replica of an AWS multi-Region key. All replicas have the same ID and key material."""
 
 BACKUPS_WARNING = "Earlier backups still need the old key or their unseal keys."
 
@@ -61,13 +65,23 @@ def compute_digest(declaration: SealDeclaration) -> str:
 
 def compute_key_digest(declaration: SealDeclaration) -> str:
     """Return a digest that is equal for members who declare the same key, wherever each reaches it."""
-    return compute_digest(replace(declaration, overridden=_LOCATION))
+    return compute_digest(_without_location(declaration))
+
+
+def _without_location(declaration: SealDeclaration) -> SealDeclaration:
+    return replace(declaration, parameters=_without_key_region(declaration.parameters), overridden=_LOCATION)
+
+
+def _without_key_region(parameters: Mapping[str, str]) -> Mapping[str, str]:
+    replica = _REPLICA_ARN.fullmatch(parameters.get("key_id", ""))
+    return {**parameters, "key_id": "".join(replica.groups())} if replica else parameters
 
 
 def differs_only_in_location(declaration: SealDeclaration, record: ProviderRecord) -> bool:
     """Return whether the file names the stored key at another location, where that name may mean another key."""
-    differences = declaration.compare(record.type, record.parameters)
-    return bool(differences) and all(name in _LOCATION for name in differences)
+    if _without_location(declaration).compare(record.type, _without_key_region(record.parameters)):
+        return False
+    return bool(declaration.compare(record.type, record.parameters))
 
 
 def list_routes(declaration: SealDeclaration | None, record: ProviderRecord) -> list[dict[str, str]]:

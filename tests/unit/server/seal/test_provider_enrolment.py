@@ -11,7 +11,9 @@ from support.virtual.simulated_sites import DR, PERFORMANCE, Site
 from holdfast.cluster.seal.providers.baselines import BASELINES_KEY
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import Parameter
-from holdfast.cluster.seal.providers.records import PROVIDERS_KEY
+from holdfast.cluster.seal.providers.declarations import compute_key_digest, differs_only_in_location
+from holdfast.cluster.seal.providers.records import PROVIDERS_KEY, ProviderRecord
+from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import SealSettings
@@ -149,6 +151,26 @@ def test_members_with_their_own_locations_move_to_a_new_key_once() -> None:
         assert await unseals_without(services, second, "old")
 
     run_declared(scenario, declare("awskms", {"key_id": "old", "region": "west"}), 2)
+
+
+@pytest.mark.parametrize(
+    ("other", "is_same"),
+    [
+        ("arn:aws:kms:us-east-1:111122223333:key/mrk-12ab", True),
+        ("arn:aws:kms:us-east-1:111122223333:key/mrk-34cd", False),
+        ("arn:aws:kms:us-east-1:444455556666:key/mrk-12ab", False),
+    ],
+)
+def test_replicas_of_a_multi_region_key_are_one_key(other: str, is_same: bool) -> None:
+    stored = {"key_id": "arn:aws:kms:eu-west-1:111122223333:key/mrk-12ab", "region": "eu-west-1"}
+    record = ProviderRecord(
+        name="kms", type="awskms", priority=1, parameters=stored, wrap=b"", enrolled_ms=0, enrolled_by="n1"
+    )
+    first = SealDeclaration(type="awskms", parameters=stored)
+    second = SealDeclaration(type="awskms", parameters={"key_id": other, "region": "us-east-1"})
+    assert (compute_key_digest(first) == compute_key_digest(second)) == is_same
+    assert differs_only_in_location(second, record) == is_same
+    assert not differs_only_in_location(first, record)
 
 
 def test_own_location_without_the_key_stays_a_difference() -> None:
