@@ -1,52 +1,65 @@
 """Each configured path hangs, before or after its first use. It keeps a fixed number of threads, and stops nothing."""
 
 import asyncio
+import fnmatch
 import io
 import os
+import re
+import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from reference.settings import list_keys
 from support.node.core_node import CoreNode
 from support.node.local_consensus import LocalConsensus
 
 from holdfast.audit_devices.common import destinations
 from holdfast.audit_devices.common.destinations import Destinations
+from holdfast.audit_devices.common.transports import Datagrams, Streams
 from holdfast.audit_devices.file import FileDevice
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import path_threads
-from holdfast.core.audit import table
+from holdfast.core.audit import broker, table
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
+from holdfast.core.binary.host.connection import Connection
 from holdfast.core.binary.host.handshake import check_handshake
 from holdfast.core.plugin.internal.audit_device import Chain
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.engines.database import postgresql_connections
+from holdfast.engines.database.driver import Target
+from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.audit import auditing
+from holdfast.server.audit.settings import OwnPaths, device_settings
 from holdfast.server.certificates import pki
 from holdfast.server.certificates.reload import Certificates
-from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
+from holdfast.server.config import ApiConfig, AuditSettings, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.process.disk import DiskWatch
 from holdfast.server.process.setup import DataFolder
 from holdfast.server.seal.provider_entries import ProviderEntries
+from holdfast.server.service import backup_target
 from holdfast.server.service.backup_target import BackupTargetMonitor
+from holdfast.server.service.checks import Check, FailedCheck
 from holdfast.server.snapshots.schedule import SnapshotSchedule
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 from holdfast.server.snapshots.targets import FolderTarget
 from holdfast.server.telemetry.metrics import Metrics
 
 Use = Callable[[], Awaitable[object]]
-_CALLS = [(io, "open"), *((os, name) for name in ("open", "stat", "lstat", "statvfs", "scandir", "listdir"))]
+_CALLS = [(io, "open"), *((os, name) for name in ("open", "stat", "lstat", "statvfs", "scandir", "listdir", "mkdir"))]
 
 
 class Share:
@@ -58,9 +71,11 @@ class Share:
         self.working = threading.Event()
         self.working.set()
         self.blocked: list[threading.Thread] = []
+        self.cached: tuple[Callable[..., Any], ...] = ()
+        """The calls that still respond."""
 
     def call(self, function: Callable[..., Any], path: Any = ".", *args: Any, **options: Any) -> Any:
-        if not self.working.is_set() and str(path).startswith(str(self.path)):
+        if not self.working.is_set() and str(path).startswith(str(self.path)) and function not in self.cached:
             assert threading.current_thread() is not threading.main_thread(), "the event loop would hang"
             self.blocked.append(threading.current_thread())
             self.working.wait(60)
@@ -77,6 +92,8 @@ def share(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Share]:
     share = Share(tmp_path / "share")
     for module, name in _CALLS:
         monkeypatch.setattr(module, name, partial(share.call, getattr(module, name)))
+    connect = socket.socket.connect
+    monkeypatch.setattr(socket.socket, "connect", lambda self, address: share.call(partial(connect, self), address))
     yield share
     share.working.set()
 
@@ -131,6 +148,29 @@ def use_plugin(directory: Path) -> Use:
     return partial(check_handshake, settings, entry)
 
 
+def use_plugin_sockets(directory: Path) -> Use:
+    async def use() -> None:
+        async with AsyncExitStack() as resources:
+            settings = SimpleNamespace(tmpdir=directory, user=None)
+            connection: Any = SimpleNamespace(_settings=settings, _resources=resources)
+            await Connection._make_directories(connection)
+
+    return use
+
+
+def use_transport(kind: Any) -> Callable[[Path], Use]:
+    return lambda directory: partial(kind(f"{directory}/socket", bytes).connect, 60)
+
+
+def use_database_file(directory: Path) -> Use:
+    async def use() -> None:
+        target = Target(f"postgresql:///db?host={directory.parent}&sslrootcert={directory}/ca.crt", "user", ["secret"])
+        with suppress(NothingDone):
+            await postgresql_connections.connect(target, Deadline(60))
+
+    return use
+
+
 def on_the_loop(function: Callable[[], object]) -> Use:
     async def use() -> None:
         function()
@@ -154,7 +194,42 @@ USERS: dict[str, Callable[[Path], Use]] = {
     "certificate reload": lambda path: on_the_loop(load_certificates(path).reload),
     "configuration": lambda path: on_the_loop(partial(ProviderEntries({}, path / "node.yaml"), "kms")),
     "plugin directory": use_plugin,
+    "plugin sockets": use_plugin_sockets,
+    "stream reconnect": use_transport(Streams),
+    "datagram reconnect": use_transport(Datagrams),
+    "database file": use_database_file,
+    "allowed destination": lambda path: on_the_loop(partial(Destinations(allowed=(str(path),)).lists, path.parent)),
 }
+
+_PATH_KEY = re.compile(r".*(file|dir|directory|folder|path|module|target|destinations|options|pgp_keys|bind)s?")
+_USER_OF_KEY = {
+    "api.*_file": "certificate reload",
+    "cluster.tls.*_file": "certificate reload",
+    "snapshots.target": "snapshot list",
+    "snapshots.s3.ca_file": "snapshot list",
+    "plugin_directory": "plugin directory",
+    "plugin_tmpdir": "plugin sockets",
+    "audit.devices[[]].options": "audit file",
+    "audit.allowed_destinations": "allowed destination",
+}
+_EXEMPT_KEYS = {
+    "data_dir": "a node cannot serve without it",
+    "cluster.secret_file": "it is read only at startup",
+    "*bind": "a Unix socket is created at startup, and removed at the shutdown",
+    "seal.providers.*": "each call to a provider has its own process, which is killed at its deadline",
+    "hsm.*": "the HSM's worker processes read them",
+    "initialize.pgp_keys": "they are read in the thread of the initialization's files, before the cluster exists",
+    "initialize.requests[[]].path": "it is a path of the API",
+    "audit.devices[[]].path": "it is a path of the API",
+}
+
+
+def test_each_path_in_the_schema_has_a_row_or_a_reason() -> None:
+    keys = set(filter(_PATH_KEY.fullmatch, list_keys()))
+    matches = {pattern: fnmatch.filter(keys, pattern) for pattern in _USER_OF_KEY | _EXEMPT_KEYS}
+    assert keys.difference(*matches.values()) == set()
+    assert [pattern for pattern, matched in matches.items() if not matched] == []
+    assert set(_USER_OF_KEY.values()) <= set(USERS)
 
 
 @pytest.mark.parametrize("user", USERS)
@@ -183,6 +258,50 @@ async def test_hanging_path_keeps_only_its_own_threads(user: str, share: Share) 
             await use()
 
 
+async def test_files_are_not_reread_on_the_loop_if_only_their_status_is_cached(share: Share) -> None:
+    certificates = load_certificates(share.path)
+    entries = ProviderEntries({}, share.path / "node.yaml")
+    (share.path / "node.yaml").write_text("node_id: n1")
+    share.cached = (os.stat.args[0], os.lstat.args[0])
+    share.working.clear()
+    certificates.reload()
+    assert entries("kms") is None
+    async with asyncio.timeout(30):
+        while len(share.blocked) < 2:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+
+
+async def test_health_reports_a_hanging_snapshot_target_until_it_responds(
+    share: Share, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backup_target, "TIMEOUT_S", 0)
+    monitor = BackupTargetMonitor(FolderTarget(share.path), lambda: True)
+    share.working.clear()
+    step = asyncio.ensure_future(monitor.step())
+    await share.wait_for_a_call()
+    await asyncio.sleep(0.001)
+    assert monitor.failures() == [FailedCheck(Check.BACKUP_TARGET)]
+    share.working.set()
+    await step
+    assert monitor.failures() == []
+
+
+async def test_health_reports_an_outage_if_the_only_device_hangs(share: Share, monkeypatch: pytest.MonkeyPatch) -> None:
+    devices = AuditDevices({"file": FileDevice()}, node_id="n1", runtime=Runtime())
+    node = await CoreNode(audit=devices, system=audit_mounts(devices)).bootstrap()
+    await node.ask("update", "sys/audit/share", {"type": "file", "options": {"file_path": f"{share.path}/audit.log"}})
+    assert not await devices.confirm_outage()
+    devices.sealed("a restart")
+    await devices.close()
+    share.working.clear()
+    monkeypatch.setitem(broker.AuditBroker.__init__.__kwdefaults__, "deadline_s", 0.01)
+    with pytest.raises(AuditFailed):
+        await node.ask("read", "sys/mounts")
+    assert await devices.confirm_outage()
+    share.working.set()
+    await devices.close()
+
+
 async def test_device_is_replaced_while_it_cannot_open(share: Share, tmp_path: Path) -> None:
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
     devices = AuditDevices({"file": FileDevice()}, node_id="n1", runtime=Runtime())
@@ -198,8 +317,10 @@ async def test_device_is_replaced_while_it_cannot_open(share: Share, tmp_path: P
     share.working.clear()
     await node.ask("read", "sys/mounts")
     await share.wait_for_a_call()
+    assert not await devices.confirm_outage()
     await enable("new", tmp_path)
     await node.ask("delete", "sys/audit/share")
+    await node.ask("delete", "sys/audit/local")  # a request waits only for the first device that records it
     await node.ask("update", "secret/data/later", {"data": {"a": 1}})
     assert "secret/data/later" in (tmp_path / "new").read_text()
     share.working.set()
@@ -218,6 +339,40 @@ def test_hanging_protected_path_stops_no_device_and_stays_protected(
     own.check_path(tmp_path / "audit.log", "file_path")
     with pytest.raises(FailedPrecondition, match="node's own files"):
         own.check_path(tmp_path / "moved" / "audit.log", "file_path")
+
+
+def test_protected_link_that_hangs_before_the_first_device_stays_protected(
+    share: Share, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "keys").mkdir()
+    (share.path / "keys").symlink_to(tmp_path / "keys")
+    options = {"uri": "https://127.0.0.1:1", "authorization_file": f"{tmp_path}/keys/token"}
+    monkeypatch.setattr(destinations, "_RESOLVE_TIMEOUT_S", 30)
+    device: Any = device_settings(AuditSettings(), "n1", OwnPaths((f"{share.path}/keys",)))["types"]["http"]
+    share.working.clear()
+    monkeypatch.setattr(destinations, "_RESOLVE_TIMEOUT_S", 0.01)
+    with pytest.raises(FailedPrecondition, match="node's own files"):
+        device.check_destination(options, node_id="n1")
+
+
+@pytest.mark.parametrize("directory", ["volume", "moved"])
+def test_hanging_link_in_a_protected_directory_exposes_nothing_else(
+    directory: str, share: Share, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("volume", "moved"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "data").symlink_to("volume")
+    (tmp_path / "data/logs").symlink_to(share.path)
+    (tmp_path / "data/state").symlink_to("../moved")
+    share.working.clear()
+    monkeypatch.setattr(destinations, "_RESOLVE_TIMEOUT_S", 0.01)
+    for _ in range(30_000):  # a call that has not started by its timeout never runs
+        Destinations((f"{tmp_path}/data",)).check_path(tmp_path / "audit.log", "file_path")
+        if share.blocked:
+            break
+        time.sleep(0.001)
+    with pytest.raises(FailedPrecondition, match="node's own files"):
+        Destinations((f"{tmp_path}/data",)).check_path(tmp_path / directory / "file", "authorization_file")
 
 
 @pytest.mark.parametrize("fault", ["hangs", "fails"])
