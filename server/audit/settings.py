@@ -7,6 +7,8 @@ import re
 import sysconfig
 import uuid
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypedDict
 
@@ -18,6 +20,7 @@ from holdfast.audit_devices.file import FileDevice
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
+from holdfast.common.path_threads import call_for_path
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import DeclaredDevice
 from holdfast.core.plugin.internal.audit_device import AuditDeviceType, WritesLogFile
@@ -34,6 +37,8 @@ DEVICE_TYPES: tuple[Callable[[Destinations], AuditDeviceType], ...] = (
 """The supported audit device types. Register a new type here."""
 
 DRILL_LOG = "drill-audit.log"
+
+_CHECK_TIMEOUT_S = 5.0
 
 _ADDRESS_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.*-]+):([1-9][0-9]{0,4}|\*)")
 _DEVICE_PATH = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}/?")
@@ -146,11 +151,18 @@ def check(config: NodeConfig, config_file: Path) -> None:
                 raise InvalidArgument("path must be unique, and consist of letters, digits, '_', '.' and '-'")
             device, kind = _declare(entry, own)
             if isinstance(kind, WritesLogFile) and (file := kind.log_file(device.settings, node_id=config.node_id)):
-                Destinations(own.protected, shared=own.shared).check_path(file, "file_path")
+                _check_log_file(file, own)
         except HoldfastError as error:
             problems.append(f"audit.devices[{index}]: {error.message}")
     if problems:
         raise ConfigError("\n".join(f"{config_file}: {problem}" for problem in problems))
+
+
+def _check_log_file(file: Path, own: OwnPaths) -> None:
+    """Reject one of the node's own files. A path that hangs must not stop the start: its device checks it again."""
+    check_path = partial(Destinations(own.protected, shared=own.shared).check_path, file, "file_path")
+    with suppress(TimeoutError):
+        call_for_path(("declared audit file", file), check_path, _CHECK_TIMEOUT_S)
 
 
 def _device_types(own: OwnPaths, allowed: tuple[str, ...] | None) -> dict[str, AuditDeviceType]:

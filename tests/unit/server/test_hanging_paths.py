@@ -43,10 +43,11 @@ from holdfast.engines.database import postgresql_connections
 from holdfast.engines.database.driver import Target
 from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.audit import auditing
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.audit.settings import OwnPaths, device_settings
 from holdfast.server.certificates import pki
 from holdfast.server.certificates.reload import Certificates
-from holdfast.server.config import ApiConfig, AuditSettings, ClusterConfig, NodeConfig, TlsFiles
+from holdfast.server.config import ApiConfig, AuditDeviceSettings, AuditSettings, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.process.disk import DiskWatch
 from holdfast.server.process.setup import DataFolder
 from holdfast.server.seal.provider_entries import ProviderEntries
@@ -300,6 +301,23 @@ async def test_health_reports_an_outage_if_the_only_device_hangs(share: Share, m
     assert await devices.confirm_outage()
     share.working.set()
     await devices.close()
+
+
+def test_declared_device_that_hangs_does_not_stop_the_start(
+    share: Share, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    declared = AuditSettings(devices=(AuditDeviceSettings(type="file", options={"file_path": f"{share.path}/a.log"}),))
+    config = NodeConfig(
+        node_id="n1",
+        data_dir=f"{tmp_path}/data",
+        api=ApiConfig(bind="127.0.0.1:1"),
+        cluster=ClusterConfig(bind="127.0.0.1:2"),
+        audit=declared,
+    )
+    share.working.clear()
+    monkeypatch.setattr(audit_settings, "_CHECK_TIMEOUT_S", 0.01)
+    audit_settings.check(config, tmp_path / "node.yaml")
+    assert list(device_settings(declared, "n1", OwnPaths())["declared"]) == ["file/"]
 
 
 async def test_device_is_replaced_while_it_cannot_open(share: Share, tmp_path: Path) -> None:
