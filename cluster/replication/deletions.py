@@ -8,7 +8,8 @@ A journal record is written in the batch that deletes. It is one of the cluster'
     value = msgpack of a list of Deletion
 
 From feature level 7, "created/own" lists in the same form the shared records that did not exist before a revision. A
-promoted cluster that lacks such a record cannot have deleted it. An entry may be missing, but is never wrong.
+promoted cluster that lacks such a record cannot have deleted it, unless a deletion precedes the entry. An entry
+may be missing, but is never wrong.
 """
 
 from __future__ import annotations
@@ -73,8 +74,18 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
 
 
 def created_after(state: StateMachine, revision: int) -> set[bytes]:
-    """The keys of the records that are known to have been created after a revision. Raises Corruption."""
-    return {one.key for _, stored in _records(state, _CREATED) for one in _decode(stored) if one.revision > revision}
+    """The keys of the records that were created after a revision, and did not exist at it. Raises Corruption."""
+    created: dict[bytes, int] = {}
+    for one in _entries_after(state, _CREATED, revision):
+        created[one.key] = min(one.revision, created.get(one.key, one.revision))
+    for deletion in _entries_after(state, _OWN, revision):
+        if deletion.revision < created.get(deletion.key, 0):  # it was only created again
+            del created[deletion.key]
+    return set(created)
+
+
+def _entries_after(state: StateMachine, prefix: bytes, revision: int) -> Iterator[Deletion]:
+    return (one for _, stored in _records(state, prefix) for one in _decode(stored) if one.revision > revision)
 
 
 async def drop_overwritten(state: StateMachine, commit: Callable[[Batch], Awaitable[object]]) -> None:

@@ -42,7 +42,7 @@ class Retained:
     fork: Fork
     entries: dict[str, Entry] = field(default_factory=dict, repr=False)
     created: set[bytes] = field(default_factory=set, repr=False)
-    """The keys of the records that are known not to have existed at some time after the fork."""
+    """The keys of the records that are known not to have existed at the fork."""
 
     def value(self, path: str) -> bytes | None:
         """Return the plaintext of the unreplicated write at a storage path; None for a deletion, or if

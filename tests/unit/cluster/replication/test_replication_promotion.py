@@ -415,10 +415,13 @@ async def check_created(level: FeatureLevel, expected: list[bytes]) -> None:
         await copy(b, a)
         seal = with_level(a.nodes["a"].state.get(SEAL_KEY).value, level)
         await (await a.leader()).propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
-        await a.write("sent", b"1")
+        for name in ("sent", "recreated"):
+            await a.write(name, b"1")
         await wait_in_sync(b, a)
         a.world.cut = {frozenset("AB")}
-        for name in ("sent", "new", "new"):
+        await a.write("new", b"1")
+        await (await a.leader()).propose(Batch(deletes=(secret_key("new"), secret_key("recreated"))), timeout_s=10)
+        for name in ("sent", "recreated", "new", "new"):
             await a.write(name, b"2")
         await (await b.leading()).transitions.promote(force=False)
         a.world.cut = set()
