@@ -7,7 +7,8 @@ CORRECTIONS = (
         area="unsent objects that the primary lacks",
         change="An unsent object that the new primary lacks is a `conflict`, unless it is known to have been created"
         " after the fork or a filter excluded it. For policies and records such as roles, only the old primary knows"
-        " that, from feature level 7 and not in a local mount. Overwriting a KV version 1 secret is always a conflict",
+        " that, from feature level 7 and not in a local mount. Overwriting a KV version 1 secret is always a conflict,"
+        " and so is adding a token, mount or other record again that was applied and then removed",
         action="Raise the feature level. Review such a change, and use `unsent apply -force PATH`",
         reason="security",
         check="your failover procedure",

@@ -30,7 +30,7 @@ from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.server.replication.unsent import credentials, tables
-from holdfast.server.replication.unsent.change import Change, Plan, plan_records
+from holdfast.server.replication.unsent.change import APPLIED, Change, Plan, add_once, plan_records
 from holdfast.server.replication.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
@@ -132,7 +132,7 @@ class Catalog:
                 found += await self._of_leases(paths, txn)
             elif area == STATE_PATH:
                 found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
-            elif name not in (MOUNTS_NAME, TABLE_NAME, "versions"):  # the last is the history of node versions
+            elif name not in (MOUNTS_NAME, TABLE_NAME, APPLIED, "versions"):  # the last is the history of node versions
                 found += self._of_core(area, scope, name, paths)
         found.sort(key=lambda change: (not change.orphans, not change.is_deletion, change.path))
         return [*self._of_namespaces(), *self._of_mount_tables(), *found]
@@ -311,6 +311,12 @@ class Catalog:
                     break
         return plan
 
+    async def _plan_token_records(self, area: str, paths: list[str], txn: Transaction) -> Plan | None:
+        plan = await self._records(area, paths)(txn)
+        if plan is not None and plan.action == "write":
+            await add_once(plan, self._retained, f"{area}/{min(paths)}", txn)
+        return plan
+
     async def _of_leases(self, paths: list[str], txn: Transaction) -> list[Change]:
         jobs = credentials.pending_jobs(self._retained)
         changed = [path.removeprefix("entry/") for path in paths if path.startswith("entry/")]
@@ -331,9 +337,9 @@ class Catalog:
         for path in paths:
             groups[api_path.format(path=path, first=path.partition("/")[0])].append(path)
         for group, members in groups.items():
-            records = self._records(area, members)
-            if name not in _OF_TOKENS:
-                records = self._merged(area, scope, name, members, ()).plan_other_records
+            records: Planner = self._merged(area, scope, name, members, ()).plan_other_records
+            if name in _OF_TOKENS:
+                records = partial(self._plan_token_records, area, members)
             yield self._change(scope.path + group, kind, partial(self._plan_in_namespace, scope, records))
 
 
@@ -343,7 +349,7 @@ _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
 }
 
 _OF_TOKENS = ("cubbyhole", "wrapping", "identity-site")
-"""The areas whose records have no effect without their token or alias, so that adding one revives nothing."""
+"""The areas whose records have no effect without their token or alias, so that a first addition needs no known creation."""
 
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),

@@ -5,11 +5,13 @@ A change is the smallest group of unreplicated records that can be re-applied wi
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
 from holdfast.core.merge.planning import Page
+from holdfast.core.mounts.scope import ROOT
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -18,6 +20,10 @@ Action = Literal["write", "delete", "revoke"]
 CHANGED_AT_PRIMARY = "the primary has changed it since the promotion"
 MAYBE_CHANGED_AT_PRIMARY = "the primary has another value, which may be newer"
 MAYBE_REMOVED_AT_PRIMARY = "the primary may have removed it on purpose"
+REMOVED_SINCE_APPLIED = "it was applied before, and the primary has removed it since"
+
+APPLIED = "applied"
+"""The area of the root namespace, shared and local, that marks what was added. Its records are empty."""
 
 
 @dataclass
@@ -79,6 +85,20 @@ class Change:
         """Return whether a path selects this change. prefix: empty, or with a final "/"."""
         path = f"{self.path}/"
         return path == prefix if self.is_choice else path.startswith(prefix)
+
+
+async def add_once(plan: Plan, retained: Retained, path: str, txn: Transaction) -> None:
+    """Mark a plan's addition as applied, or make it a conflict if it was. Call this after adding the other writes.
+
+    path: a storage path that identifies the addition.
+    """
+    digest = hashlib.sha256(f"{retained.epoch}/{path}".encode()).hexdigest()[:32]
+    area = ROOT.local(APPLIED) if path.startswith("local/") else ROOT.shared(APPLIED)
+    marker = f"{area}/{digest}"
+    if await txn.get(marker) is None:
+        plan.put(marker, b"")
+    else:
+        plan.conflict = plan.conflict or REMOVED_SINCE_APPLIED
 
 
 async def plan_records(

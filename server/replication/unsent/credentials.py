@@ -22,7 +22,7 @@ from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import revoked_prefixes, tidy
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
-from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, Plan
+from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, Plan, add_once
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -88,6 +88,7 @@ async def plan_token(
             return None  # created before the fork, so the primary has revoked it
         if not retained.never_replicated(ours.created):
             plan.conflict = "the primary may have revoked it"
+        await add_once(plan, retained, path, txn)
     elif renewed or ours.num_uses > present.num_uses:
         plan.conflict = CHANGED_AT_PRIMARY
     return plan

@@ -20,7 +20,7 @@ from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Merge
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.core.shares.queue import Tenant
-from holdfast.server.replication.unsent.change import Plan, plan_records
+from holdfast.server.replication.unsent.change import Plan, add_once, plan_records
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.root_credentials import RootCredentials
 from holdfast.storage.transaction import Transaction
@@ -117,7 +117,10 @@ class MergedArea:
             histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
             paths = [path async for path in paced(paths) if not await protects(histories, path)]
         stored = [self._locate(path) for path in paths]
-        return await plan_records(self._retained, f"{self._area}/", stored, txn, self._is_new)
+        plan = await plan_records(self._retained, f"{self._area}/", stored, txn, self._is_new)
+        if plan is not None and plan.action == "write":
+            await add_once(plan, self._retained, self._locate(min(self._paths)), txn)
+        return plan
 
     def _markers(self, changed: ChangedObject) -> dict[Step, str]:
         unsent = sorted(item for item in changed.records.items() if item[0] != COMPARED)

@@ -13,7 +13,7 @@ from holdfast.core.mounts.purge_protection import PROTECTED, is_mount_protected,
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, stored_namespaces
-from holdfast.server.replication.unsent.change import MAYBE_CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan
+from holdfast.server.replication.unsent.change import MAYBE_CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan, add_once
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -75,6 +75,8 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
             plan.blocked = _BEING_REMOVED
         mounts[path] = mount
     plan.put(scope.shared(MOUNTS_NAME), MountTable(mounts, dropping).encode())
+    if present is None:
+        await add_once(plan, retained, f"{scope.shared(MOUNTS_NAME)}/{uuid}", txn)
     return plan
 
 
@@ -107,6 +109,7 @@ async def plan_namespace(retained: Retained, scope: Scope, ours: Namespace | Non
         return None
     if not exists:
         await _plan_creation(plan, retained, scope, ours, table, txn)
+        await add_once(plan, retained, f"{TABLE_PATH}/{scope.uuid}", txn)
     return plan
 
 

@@ -219,6 +219,50 @@ async def test_objects_that_were_created_after_the_fork_need_no_force() -> None:
     assert await sites.listed() == {}
 
 
+async def test_objects_that_were_applied_and_then_deleted_do_not_return() -> None:
+    sites = await failover_with_objects(are_common=False)
+    await sites.unsent.apply()
+    for path in OBJECTS:
+        await sites.paris.ask("delete", path)
+    assert not (await sites.unsent.apply()).applied
+    await sites.unsent.apply("sys/policies", force=True)
+    assert (await sites.paris.ask("read", "sys/policies/acl/reader"))["policy"] == "# two"
+
+
+async def test_token_that_was_applied_and_then_revoked_does_not_return() -> None:
+    sites = await start()
+    await sites.promote()
+    issued = await sites.london.auth("auth/token/create", {"policies": ["default"]})
+    await sites.unsent.apply()
+    await write(sites.paris, "auth/token/revoke", token=issued["client_token"])
+    assert not (await sites.unsent.apply()).applied
+    assert await sites.listed() == {f"auth/token/accessors/{issued['accessor']}": "write conflict"}
+
+
+async def test_cubbyhole_secret_that_was_applied_and_then_deleted_does_not_return() -> None:
+    sites = await start()
+    await sites.promote()
+    await write(sites.london, "cubbyhole/x", a="1")
+    assert (await sites.unsent.apply()).applied
+    await sites.paris.ask("delete", "cubbyhole/x")
+    assert not (await sites.unsent.apply()).applied
+
+
+@pytest.mark.parametrize("path", ["sys/mounts/plain", "sys/namespaces/team"])
+async def test_mount_or_namespace_that_was_applied_and_then_removed_does_not_return(path: str) -> None:
+    sites = await start()
+    await sites.promote()
+    await write(sites.london, "sys/mounts/plain", **PLAIN)
+    await write(sites.london, "sys/namespaces/team")
+    await write(sites.london, "team/sys/mounts/plain", **PLAIN)
+    await sites.unsent.apply()
+    await sites.paris.ask("delete", path)
+    for _ in range(3):
+        await run_due_work(sites.paris.housekeeper())
+    assert not (await sites.unsent.apply()).applied
+    assert (await sites.listed())[path] == "write conflict"
+
+
 async def test_objects_without_a_known_creation_need_force() -> None:
     sites = await failover_with_objects(are_common=False)
     sites.knows_creations = False
