@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections import OrderedDict
 from collections.abc import Container
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
@@ -39,12 +41,14 @@ class Entry:
         heartbeat.
     flat: its data has no nested objects or lists, so a shallow copy suffices.
     watched: a watch reports every change since `as_of_s`.
+    deleted_s: when the version reaches its `deletion_time`.
     """
 
     as_of_s: float
     secret: KvSecret = field(repr=False)
     flat: bool = False
     watched: bool = False
+    deleted_s: float = math.inf
 
 
 @dataclass
@@ -93,7 +97,9 @@ class Entries:
         if generation != self.generation or not self.max_age_s + self.stale_if_unavailable_s:
             return False
         flat = secret.data is not None and not any(type(member) in (dict, list) for member in secret.data.values())
-        self._kept[key] = Entry(asked_at, secret, flat)
+        entry = self._kept[key] = Entry(asked_at, secret, flat)
+        if secret.deletion_time is not None and secret.data is not None:
+            entry.deleted_s = asked_at + (secret.deletion_time - datetime.now(UTC)).total_seconds()
         self._kept.move_to_end(key)
         while len(self._kept) > self.entries_max:
             self._kept.popitem(last=False)
@@ -135,7 +141,7 @@ class Entries:
 
     def _within(self, key: Key, now: float, age_s: float) -> KvSecret | None:
         entry = self._kept.get(key)
-        if entry is None or now - entry.as_of_s >= age_s:
+        if entry is None or now - entry.as_of_s >= age_s or now >= entry.deleted_s:
             return None
         self._kept.move_to_end(key)
         return own(entry.secret, flat=entry.flat)

@@ -10,6 +10,7 @@ Only reads made through the cache use it. It guarantees:
 - A cached secret is watched from about a second after its first read. A change invalidates it as soon as the node
   reports it, and an unchanged secret is not read again. If a node does not support Watch or is partitioned, entries
   expire by age instead. So does a version that was requested by its number.
+- A version is not returned after its `deletion_time`, by the client's clock.
 - A secret is dropped when its watch or a read shows that the token has lost access to it, or to its transit key.
 - Concurrent reads of one secret share one request (single-flight). An error goes to all of them and is not cached.
 - At most `entries_max` secrets are cached, with LRU eviction.

@@ -7,7 +7,7 @@ import gc
 import queue
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -271,10 +271,21 @@ def test_many_secrets_are_several_watches() -> None:
 def test_expiring_version_is_not_cached_beyond_max_age() -> None:
     entries = Entries(AGE_S, 0.0, 10)
     key = Key("secret", "a", 0)
-    entries.keep(key, KvSecret(1, None, deletion_time=datetime.now(UTC), data={}), 5.0, entries.generation)
+    entries.keep(
+        key, KvSecret(1, None, deletion_time=datetime.max.replace(tzinfo=UTC), data={}), 5.0, entries.generation
+    )
     entries.confirm("secret", ["a"], 0.0, 14.0)
     assert entries.fresh(key, 14.9) is not None
     assert entries.fresh(key, 15.0) is None
+
+
+def test_version_is_not_returned_after_its_deletion_time() -> None:
+    entries = Entries(80_000.0, 1000.0, 10)
+    key = Key("secret", "a", 0)
+    secret = KvSecret(1, None, deletion_time=datetime.now(UTC) + timedelta(hours=2), data={})
+    entries.keep(key, secret, 0.0, entries.generation)
+    assert entries.fresh(key, 3600.0) is not None
+    assert (entries.fresh(key, 7201.0), entries.old(key, 7201.0)) == (None, None)
 
 
 async def test_async_cache_matches_sync_cache(monkeypatch: pytest.MonkeyPatch) -> None:
