@@ -252,7 +252,11 @@ class Receiver:
 
     async def _reach(self, site: Site) -> RemotePrimary:
         if self._primary is None or self._primary.site != site:
+            is_same_cluster = self._primary is not None and self._primary.site.cluster_id == site.cluster_id
+            progress = self.progress
             await self._leave()
+            if is_same_cluster:  # a promotion needs to know when this cluster was last up to date
+                self.progress = progress
             self._primary = RemotePrimary(self._network, site, self._runtime.rng)
         return self._primary
 

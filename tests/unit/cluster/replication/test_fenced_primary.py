@@ -118,3 +118,21 @@ def test_health_reports_the_fence_on_request_and_the_epochs() -> None:
         assert new["primary"]["epochs"][:-1] == old["primary"]["epochs"]
 
     run_sites(scenario)
+
+
+def test_token_of_a_primary_that_was_cut_off_is_applied_without_force() -> None:
+    async def scenario(london: Site, paris: Site) -> None:
+        await paris.follow(london)
+        await asyncio.sleep(10)
+        london.disconnect(paris)
+        await asyncio.sleep(10)
+        auth = (await london.cluster.request("update", "auth/token/create", {}, token=london.token)).auth
+        await asyncio.sleep(1)
+        assert (await paris.status())["lag_ms"] >= 10_000
+        await paris.recover(f"{DR}/secondary/promote")
+        london.cluster.network.cut.clear()
+        await london.until(lambda status: status["mode"] == "secondary" and status["whole"])
+        assert not (await london.write(f"{DR}/unsent"))["skipped"]
+        await paris.cluster.request("read", "auth/token/lookup-self", token=auth["client_token"])
+
+    run_sites(scenario)
