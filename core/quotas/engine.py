@@ -212,7 +212,7 @@ async def _write_rate(ctx: HandlerContext, view: StorageView) -> Response:
         group_by=ctx.data["group_by"] or "ip",
         inheritable=ctx.data["inheritable"],
     )
-    quotas = msgspec.structs.replace(quotas, rate_limits=_with(quotas.rate_limits, ctx.fields["name"], limit))
+    quotas = msgspec.structs.replace(quotas, rate_limits=with_quota(quotas.rate_limits, ctx.fields["name"], limit))
     view.put(rules_path(ctx.scope), quotas.encode())
     return Response()
 
@@ -241,12 +241,12 @@ async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
             "tokens have no leases: limit the rate of logins with sys/quotas/rate-limit instead", field="path"
         )
     quotas = await _quotas(ctx, view)
-    counts = _with(quotas.lease_counts, ctx.fields["name"], LeaseCount(path=path, max_leases=max_leases))
+    counts = with_quota(quotas.lease_counts, ctx.fields["name"], LeaseCount(path=path, max_leases=max_leases))
     view.put(rules_path(ctx.scope), msgspec.structs.replace(quotas, lease_counts=counts).encode())
     return Response()
 
 
-def _with(quotas: Mapping[str, R], name: str, quota: R) -> dict[str, R]:
+def with_quota(quotas: Mapping[str, R], name: str, quota: R) -> dict[str, R]:
     """Return the quotas with one added or replaced. Raises AlreadyExists, FailedPrecondition or InvalidArgument."""
     same = (quota.path.removesuffix("/"), quota.role.lower())
     if any((q.path.removesuffix("/"), q.role.lower()) == same for other, q in quotas.items() if other != name):

@@ -15,8 +15,9 @@ CORRECTIONS = (
     ),
     Correction(
         area="unsent secrets, identities and network rules",
-        change="`unsent list` shows each entity, group and network rule, and a mount's recovery settings, as its own"
-        " change. `-force` applies a secret's resource policy, key, labels and rotation. It no longer weakens purge"
+        change="`unsent list` shows each entity, group, MFA setting, quota and network rule, and a mount's recovery"
+        " settings, as its own change. `-force` applies a secret's resource policy, key, labels and rotation."
+        " It deletes no quota or MFA setting, and no longer weakens purge"
         " protection, makes a pending version current, replaces a value that the primary has rotated, or enables an"
         " entity that the primary has disabled",
         action="Select network rules with `sys/network-rules`. Repeat a `blocked` change at the primary if you need it",

@@ -1,4 +1,4 @@
-"""Merges the MFA keys of two histories (`core/merge/DESIGN.md`). Paths are relative to the identity store."""
+"""Merges two histories' MFA keys and settings (`core/merge/DESIGN.md`). Paths are relative to the identity store."""
 
 from __future__ import annotations
 
@@ -7,9 +7,15 @@ from collections.abc import AsyncIterator
 from msgspec.structs import replace
 
 from holdfast.core.identity.mfa.factors import Factor
+from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Method, Settings
+from holdfast.core.plugin.helpers.named_entries import entries_rule
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
+from holdfast.proto.errors import AlreadyExists
+
+_METHODS = "mfa/method/totp/"
+_ENFORCEMENTS = "mfa/login-enforcement/"
 
 
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
@@ -66,5 +72,32 @@ async def _adopt(merge: Merge, path: str, other: Factor) -> None:
     elif merge.propose(Step.ADOPT, "the entity was enrolled"):
         save(merge.serving, path, other)
 
+
+def _list_settings(settings: Settings) -> dict[str, object]:
+    return {
+        **{_METHODS + id_: method for id_, method in settings.methods.items()},
+        **{_ENFORCEMENTS + name: enforcement for name, enforcement in settings.enforcements.items()},
+    }
+
+
+def _add_setting(serving: Settings, other: Settings, path: str) -> bytes:
+    if path.startswith(_METHODS):
+        return _with_method(serving, other.methods[path.removeprefix(_METHODS)]).encode()
+    name = path.removeprefix(_ENFORCEMENTS)
+    for id_ in other.enforcements[name].methods:
+        if id_ in other.methods and id_ not in serving.methods:  # nobody could log in without it
+            serving = _with_method(serving, other.methods[id_])
+    return replace(serving, enforcements={**serving.enforcements, name: other.enforcements[name]}).encode()
+
+
+def _with_method(settings: Settings, method: Method) -> Settings:
+    if method.name and any(one.name == method.name and one.id != method.id for one in settings.methods.values()):
+        raise AlreadyExists("another MFA method of the primary has the same name: rename that method")
+    return replace(settings, methods={**settings.methods, method.id: method})
+
+
+MFA_SETTINGS = entries_rule(
+    SETTINGS_NAME, kind="identity", decode=Settings.decode, list_entries=_list_settings, add=_add_setting
+)
 
 MFA_KEYS = MergeRule(kind="key", owned=("factor/",), split=_split, merge=_merge)

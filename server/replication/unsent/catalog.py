@@ -12,7 +12,7 @@ from functools import partial
 
 from holdfast.core.background.garbage_collection import scopes_after
 from holdfast.core.identity.merging import ENTITIES, GROUPS
-from holdfast.core.identity.mfa.merging import MFA_KEYS
+from holdfast.core.identity.mfa.merging import MFA_KEYS, MFA_SETTINGS
 from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
 from holdfast.core.leases.tombstones import is_tombstone
@@ -25,6 +25,7 @@ from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeContext, MergeRule
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.records import decoded
+from holdfast.core.quotas.merging import QUOTAS
 from holdfast.core.restore.records import Declarations, MountRef
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
@@ -344,12 +345,13 @@ class Catalog:
 
 
 _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
-    "identity": ("identity", "identity/", (ENTITIES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS)),
+    "identity": ("identity", "identity/", (ENTITIES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS, MFA_SETTINGS)),
     "network": ("system", "sys/network-rules/", (NETWORK_RULES,)),
+    "quotas": ("system", "sys/quotas/", (QUOTAS,)),
 }
 
 _OF_TOKENS = ("cubbyhole", "wrapping", "identity-site")
-"""The areas whose records have no effect without their token or alias, so that a first addition needs no known creation."""
+"""The areas whose records have no effect without their token or alias, so that a first addition revives nothing."""
 
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),

@@ -328,3 +328,30 @@ async def test_network_rules_are_applied_one_by_one() -> None:
     await sites.unsent.apply(force=True)
     assert (await sites.paris.ask("read", "sys/network-rules"))["rules"].keys() == {"london", "paris"}
     assert await sites.listed() == {}
+
+
+async def test_forced_quota_keeps_the_primarys_quotas() -> None:
+    sites = await start()
+    await write(sites.london, "sys/quotas/rate-limit/common", rate=1000, path="secret/a")
+    await sites.promote()
+    await write(sites.london, "sys/quotas/rate-limit/common", rate=2000, path="secret/a")
+    await write(sites.paris, "sys/quotas/rate-limit/paris", rate=3000, path="secret/b")
+    await sites.unsent.apply(force=True)
+    rates = [(await sites.paris.ask("read", f"sys/quotas/rate-limit/{name}"))["rate"] for name in ("common", "paris")]
+    assert rates == [2000, 3000]
+    assert await sites.listed() == {"sys/quotas/rate-limit/paris": "delete blocked"}
+
+
+async def test_mfa_enforcement_is_applied_with_its_method_and_keeps_the_primarys() -> None:
+    sites = await start()
+    await sites.promote()
+    methods = {}
+    for name, node in (("london", sites.london), ("paris", sites.paris)):
+        methods[name] = (await write(node, "identity/mfa/method/totp", issuer=name))["method_id"]
+        path = f"identity/mfa/login-enforcement/{name}"
+        await write(node, path, mfa_method_ids=[methods[name]], auth_method_types=["approle"])
+    await sites.unsent.apply("identity/mfa/login-enforcement/london")
+    assert await sites.listed() == {}
+    for name, method in methods.items():
+        assert (await sites.paris.ask("read", f"identity/mfa/login-enforcement/{name}"))["mfa_method_ids"] == [method]
+        assert (await sites.paris.ask("read", f"identity/mfa/method/totp/{method}"))["issuer"] == name
