@@ -9,7 +9,7 @@ MUTANTS = (
     Mutant(
         "unsent_resource_policy_is_omitted",
         "a secret's Deny is neither applied nor listed if the new primary has written the secret",
-        Edit("engines/kv/merging/combination.py", "Combination.compute", "self._merge_policy()", "None"),
+        Edit("engines/kv/merging/combination.py", "Combination._merge_policy", "path in merge.changed", "False"),
         (f"{_TEST}restriction_of_a_secret_that_the_primary_wrote_is_forced",),
     ),
     Mutant(
