@@ -94,6 +94,12 @@ def rebuilt(timeline: Timeline, *, snapshot_index: int, marker_id: str) -> Timel
     return (*closed(timeline, snapshot_index + ahead), Segment(marker_id, start=0, end=0, rebuilt=True))
 
 
+def includes_snapshot(ours: Timeline, saved: Timeline, *, snapshot_index: int) -> bool:
+    """Return whether our log has all the writes of a snapshot, given the timeline in it, which must not be empty."""
+    last = closed(saved, snapshot_index + saved[-1].ahead)[-1]
+    return any(own.id == last.id and (own.end is None or own.end >= (last.end or 0)) for own in ours)
+
+
 def last_rebuild(timeline: Timeline) -> bytes:
     """Return an ID of the latest rebuild in a timeline; empty if there was none."""
     return next((segment.id.encode() for segment in reversed(timeline) if segment.rebuilt), b"")

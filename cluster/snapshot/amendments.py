@@ -35,6 +35,9 @@ class Restoring(NamedTuple):
     metadata: SnapshotMetadata
     """As it was saved, before any merge with this cluster's records."""
     restore_id: bytes
+    """The record that this restore stores in the clear."""
+    may_be_ahead: bool
+    """Whether the snapshot may have writes that never reached this cluster's log, or that the log has lost."""
 
 
 Compare = Callable[[Restoring, Keyring, Barrier | None], Awaitable[Amendments]]

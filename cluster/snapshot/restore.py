@@ -226,7 +226,9 @@ class Restorer:
         if (keyring := self._open_related_keyring(head)) is not None:
             with closing(keyring):
                 barrier = None if restoration.replace_keys else self._seal.barrier
-                restoring = Restoring(spool.path(restoration.sha256), head.metadata, identity.value)
+                restoring = Restoring(
+                    spool.path(restoration.sha256), head.metadata, identity.value, may_be_ahead=self._may_be_ahead(head)
+                )
                 amendments = await self._compare(restoring, keyring, barrier)
         records = dict(amendments.records)
         markers = [identity]
@@ -384,6 +386,16 @@ class Restorer:
             overrides=overrides,
             format=FORMAT_WITH_OVERRIDES if overrides else restoration.format,
         )
+
+    def _may_be_ahead(self, head: Head) -> bool:
+        """See `Restoring.may_be_ahead`."""
+        state = self._raft.state
+        is_own = head.metadata.cluster_id == self._seal.status().cluster_id
+        ours = timelines.read(state, timelines.OWN_KEY)
+        ids = {segment.id for segment in ours}
+        if head.timeline and (head.timeline[-1].id in ids or len(ours) < timelines.SEGMENTS_KEPT):
+            return not timelines.includes_snapshot(ours, head.timeline, snapshot_index=head.metadata.index)
+        return not is_own or head.metadata.index > state.applied.index
 
     def _timeline_after(self, head: Head) -> tuple[Put, ...]:
         """Return the record that tells secondaries whether a forced restore continues the log that they follow."""

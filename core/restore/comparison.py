@@ -73,10 +73,11 @@ class Comparison:
         snapshot: Begin,
         position: Position,
         restore_id: bytes,
+        may_be_ahead: bool,
         now: datetime,
         random_bytes: Callable[[int], bytes],
     ) -> None:
-        """position: where the snapshot was saved. restore_id: the record that this restore stores in the clear."""
+        """position: where the snapshot was saved. `Restoring` describes `restore_id` and `may_be_ahead`."""
         self.writes: dict[str, bytes | None] = {}
         """The changes to the snapshot, by storage path; None deletes."""
         self.is_complete = True
@@ -85,6 +86,7 @@ class Comparison:
         self._snapshot = snapshot
         self._position = position
         self._restore_id = restore_id
+        self._may_be_ahead = may_be_ahead
         self._now = now
         self._random_bytes = random_bytes
         self._added_bytes = 0
@@ -137,7 +139,7 @@ class Comparison:
     async def _keep_differences(self, replaced_mounts: dict[str, MountRef]) -> None:
         past = Past(self._position, self._restore_id, is_noted=self.is_complete)
         with self._tolerating_errors():
-            await past.load(self._replaced, self._snapshot)
+            await past.load(self._replaced, self._snapshot, may_be_ahead=self._may_be_ahead)
         search = DifferenceSearch(
             plugins=self._plugins,
             replaced=State(self._replaced, replaced_mounts),

@@ -93,13 +93,22 @@ def descend(snapshot: Lineage, position: Position, branch: bytes) -> Lineage:
     return Lineage(branch=branch, ancestors=(*snapshot.ancestors, replace(position, branch=snapshot.branch)))
 
 
-def relate(replaced: Lineage, restored: Lineage) -> Relation:
-    """Return where the snapshot is. restored: the result of `descend`."""
+def relate(replaced: Lineage, restored: Lineage, *, may_be_ahead: bool) -> Relation:
+    """Return where the snapshot is.
+
+    restored: the result of `descend`.
+    may_be_ahead: whether it may have writes that this cluster's log lacks, as the old primary's after a failover.
+    """
     snapshot = restored.ancestors[-1]
+    left_at = {position.branch: position for position in replaced.ancestors}
+    fork = left_at.get(snapshot.branch)
+    is_before_fork = fork is not None and not snapshot.is_after(fork)
+    if may_be_ahead:  # then only an earlier restore from the same log can have brought its writes
+        is_ancestor = is_before_fork and fork is not None and fork.cluster_id in ("", snapshot.cluster_id)
+        return Relation(Order.ANCESTOR if is_ancestor else Order.UNKNOWN, snapshot.saved)
     if snapshot.branch == replaced.branch:
         return Relation(Order.SAME_BRANCH, snapshot.saved)
-    left_at = {position.branch: position for position in replaced.ancestors}
-    if snapshot.branch in left_at and not snapshot.is_after(left_at[snapshot.branch]):
+    if is_before_fork:
         return Relation(Order.ANCESTOR, snapshot.saved)
     common = [position for position in restored.ancestors if position.branch in left_at]
     if common and snapshot.branch in replaced.noted_branches:

@@ -30,7 +30,9 @@ class Past:
         self._is_noted = is_noted
         self._may_run_older_release = True
 
-    async def load(self, replaced: Callable[[], Transaction], snapshot: Callable[[], Transaction]) -> None:
+    async def load(
+        self, replaced: Callable[[], Transaction], snapshot: Callable[[], Transaction], *, may_be_ahead: bool
+    ) -> None:
         """Read both states. Raises BadRecord."""
         self._restored = descend(await load_lineage(snapshot()), self._position, self._restored.branch)
         self._may_run_older_release = not compatibility.orders_restores(await replaced().feature_level())
@@ -39,7 +41,7 @@ class Past:
         self.dropped = DroppedRecords(dropped)
         if lineage.dropped_digest != _digest(dropped):  # release 0.7.0 has adopted records without noting that
             lineage = replace(lineage, noted_branches=())
-        order, self.forked = relate(lineage, self._restored)
+        order, self.forked = relate(lineage, self._restored, may_be_ahead=may_be_ahead)
         if order is not Order.UNKNOWN:
             # A snapshot from after the last restore makes the history since then the real one.
             earlier = () if order is Order.SAME_BRANCH else lineage.noted_branches

@@ -47,6 +47,7 @@ class SnapshotComparer:
                 cluster_id=metadata.cluster_id, index=metadata.index, saved=datetime.fromisoformat(metadata.created)
             ),
             restore_id=restoring.restore_id,
+            may_be_ahead=restoring.may_be_ahead,
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
         )

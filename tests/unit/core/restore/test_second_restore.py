@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 from support.virtual.restored_sites import REPAIR, read, restore, run_with_plugins, save
-from support.virtual.simulated_sites import Site
+from support.virtual.simulated_sites import DR, Site
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.restore import comparison, dropped, past
@@ -247,3 +247,26 @@ async def test_rotation_continues_after_a_dismissal_or_a_day(site: Site) -> None
             await send_differences(site, "dismiss")
         await pass_time(site, 0 if is_dismissed else HOLD.total_seconds())
         assert (await read(site, KEY))["latest_version"] == 2
+
+
+def test_snapshot_of_the_old_primary_is_ordered_only_before_the_failover() -> None:
+    async def test(old: Site, new: Site) -> None:
+        await new.follow(old)
+        await old.write("sys/mounts/transit", type="transit")
+        await old.write(KEY)
+        replicated = await save(old)
+        await delete_key(old)
+        await asyncio.sleep(5)
+        old.disconnect(new)
+        await old.write("transit/keys/unsent")
+        ahead = await save(old)
+        old.cluster.crash()
+        await new.recover(f"{DR}/secondary/promote", force=True)
+        await restore(new, replicated)
+        assert await listed(new) == [f"retire {KEY}"]
+        await restore(new, ahead)
+        await send_differences(new, adopt_keys=True, retire_revived=True)
+        assert await listed(new) == ["manual transit/keys/unsent", f"recover {KEY}"]
+        await new.write("transit/encrypt/unsent", plaintext=TEXT)
+
+    run_with_plugins(test, TransitEngine, count=2)
