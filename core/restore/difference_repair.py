@@ -69,7 +69,13 @@ async def evaluate(plugins: Declarations, context: MergeContext, digest: str, tx
     own_name = difference.path.rpartition("/")[2]
     if difference.is_unordered:
         permitted = _permit_unordered(permitted, is_own_name=context.new_name == own_name)
-    context = replace(context, forked=difference.restored, completed=difference.completed, permitted=permitted)
+    context = replace(
+        context,
+        forked=difference.restored,
+        completed=difference.completed,
+        permitted=permitted,
+        is_unordered=difference.is_unordered,
+    )
     changed = await txn.unchecked(difference.load_object(txn, digest))
     plan = await plan_merge(rule, changed, txn, None if mount is None else mount.prefix, context)
     if difference.is_unordered:

@@ -172,7 +172,12 @@ class DifferenceSearch:
             self.add(stored)
 
     async def _plan(self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject) -> MergePlan:
-        context = replace(listing_context(self.now), forked=difference.restored, completed=difference.completed)
+        context = replace(
+            listing_context(self.now),
+            forked=difference.restored,
+            completed=difference.completed,
+            is_unordered=difference.is_unordered,
+        )
         return await plan_merge(rule, changed, state.begin(), state.prefix_of(difference.mount), context)
 
     async def _read_changes(self, mount: MountRef, rule: MergeRule, changes: Changes) -> None:

@@ -83,6 +83,8 @@ class MergeContext:
     """The name for `Step.RECOVER`."""
     caller: str = ""
     """The hash of the operator's token."""
+    is_unordered: bool = False
+    """Whether, after a restore, either history may have changed the object last."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -150,6 +152,8 @@ class Merge(Histories):
         """Report that nothing is merged, because the serving history deleted the object."""
         if not self.context.after_restore:
             self.propose(Step.MANUAL, "the primary has deleted it, so it stays deleted")
+        elif self.context.is_unordered:
+            self.propose(Step.MANUAL, "the snapshot's history deleted it, so only the safety copy has its changes")
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)

@@ -249,6 +249,18 @@ async def test_rotation_continues_after_a_dismissal_or_a_day(site: Site) -> None
         assert (await read(site, KEY))["latest_version"] == 2
 
 
+@on_one_node
+async def test_return_lists_the_rotation_of_a_key_that_its_history_deleted(site: Site) -> None:
+    snapshot = await save(site)
+    await delete_key(site)
+    copy = await save(site)
+    await restore(site, snapshot)
+    await site.write(f"{KEY}/rotate")
+    await restore(site, copy)
+    await send_differences(site, adopt_keys=True, retire_revived=True)
+    assert await listed(site) == [f"manual {KEY}"]
+
+
 def test_snapshot_of_the_old_primary_is_ordered_only_before_the_failover() -> None:
     async def test(old: Site, new: Site) -> None:
         await new.follow(old)
