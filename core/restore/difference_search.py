@@ -25,7 +25,7 @@ from holdfast.core.restore.differences import REPLACED, TOKEN_STORE, Difference,
 from holdfast.core.restore.lineage import Order
 from holdfast.core.restore.past import Past
 from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
-from holdfast.core.restore.rewound import MERGED, REWOUND
+from holdfast.core.restore.rewound import ADOPTED, MERGED, REWOUND
 from holdfast.core.restore.rotation_holds import HELD, encode_hold, hold_path
 from holdfast.core.tokens import entries, revoked_prefixes, store
 from holdfast.proto.errors import FailedPrecondition
@@ -82,7 +82,7 @@ class DifferenceSearch:
 
     async def list_outdated(self) -> list[str]:
         """Return the paths of the snapshot's own differences. The replaced state has those that are still open."""
-        folders = [f"{PREFIX}/{name}" for name in (DIFFERENCES, REPLACED, HELD, REWOUND, MERGED)]
+        folders = [f"{PREFIX}/{name}" for name in (DIFFERENCES, REPLACED, HELD, REWOUND, MERGED, ADOPTED)]
         return [f"{folder}/{name}" for folder in folders async for name in scan_tree(self.snapshot.begin(), folder)]
 
     async def run(self) -> None:
@@ -166,10 +166,19 @@ class DifferenceSearch:
             steps = [step for step, _ in (await self._plan(self.snapshot, rule, difference, changed)).remaining]
             if not steps:
                 return
+            if Step.RETIRE in steps and not rule.retires_unforced and self._was_adopted(difference.mount, changed):
+                difference = difference.as_unordered()
             digest, stored = difference.encode(self.snapshot.begin(), changed.records)
             if Step.ADOPT in steps and self.snapshot.prefix_of(difference.mount):
                 stored[hold_path(difference.mount.prefix, difference.path, digest)] = encode_hold(self.now)
             self.add(stored)
+
+    def _was_adopted(self, mount: MountRef, changed: ChangedObject) -> bool:
+        """Return whether an object may be disabled only because a repair adopted it so, from the snapshot's history."""
+        if self.past.order is not Order.DIVERGED or None in changed.records.values():
+            return False
+        draft = Draft(self.replaced.begin, mount.prefix)
+        return any(self.past.rewound.was_adopted(draft.locate(path)) for path in changed.records)
 
     async def _plan(self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject) -> MergePlan:
         context = replace(

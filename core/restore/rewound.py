@@ -6,6 +6,7 @@ ignore these records:
 
 local/restore/rewound/<n>      the notes, in parts
 local/restore/merged/<digest>  the digests of paths that a repair has adopted since, whose notes no longer count
+local/restore/adopted/<n>      those digests from before the last restore, in parts
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from holdfast.storage.transaction import Transaction
 
 REWOUND = "rewound"
 MERGED = "merged"
+ADOPTED = "adopted"
 
 _DIGEST_BYTES = 8
 _NOTE_BYTES = 3 * _DIGEST_BYTES
@@ -53,6 +55,7 @@ class RewoundRecords:
     def __init__(self) -> None:
         self._notes: dict[bytes, bytes] = {}
         """The restored and the real digest, by the digest of the path."""
+        self._adopted: set[bytes] = set()
 
     async def load(self, begin: Callable[[], Transaction]) -> None:
         """Read the notes of a state."""
@@ -63,6 +66,13 @@ class RewoundRecords:
         async for name in scan(begin(), f"{PREFIX}/{MERGED}"):
             for key in _split(await begin().get(f"{PREFIX}/{MERGED}/{name}") or b"", _DIGEST_BYTES):
                 self._notes.pop(key, None)
+                self._adopted.add(key)
+        async for name in scan(begin(), f"{PREFIX}/{ADOPTED}"):
+            self._adopted.update(_split(await begin().get(f"{PREFIX}/{ADOPTED}/{name}") or b"", _DIGEST_BYTES))
+
+    def was_adopted(self, path: str) -> bool:
+        """Return whether a repair has written a record there."""
+        return _digest_path(path) in self._adopted
 
     def was_restored(self, path: str) -> bool:
         """Return whether a restore left a record there that the real history has changed or deleted."""
@@ -89,8 +99,12 @@ class RewoundRecords:
 
     def encode(self) -> dict[str, bytes]:
         """Return what is stored, by path."""
-        notes = b"".join(map(b"".join, self._notes.items()))
-        return {f"{PREFIX}/{REWOUND}/{number}": part for number, part in enumerate(_split(notes, _PART_BYTES))}
+        folders = {REWOUND: b"".join(map(b"".join, self._notes.items())), ADOPTED: b"".join(sorted(self._adopted))}
+        return {
+            f"{PREFIX}/{folder}/{number}": part
+            for folder, content in folders.items()
+            for number, part in enumerate(_split(content, _PART_BYTES))
+        }
 
 
 def note_merged(txn: Transaction, paths: Iterable[str]) -> None:

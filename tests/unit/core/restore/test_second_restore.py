@@ -282,3 +282,21 @@ def test_snapshot_of_the_old_primary_is_ordered_only_before_the_failover() -> No
         await new.write("transit/encrypt/unsent", plaintext=TEXT)
 
     run_with_plugins(test, TransitEngine, count=2)
+
+
+@on_one_node
+async def test_return_does_not_disable_the_ca_that_a_repair_adopted_disabled(site: Site) -> None:
+    await site.write("sys/mounts/pki", type="pki")
+    snapshot = await save(site)
+    await site.write("pki/root/generate/internal", common_name="root", key_type="ec")
+    await site.write("pki/roles/web", allow_any_name=True, key_type="ec", ttl="1h")
+    copy = await save(site)
+    for further in ((), (snapshot,)):
+        await restore(site, snapshot)
+        await send_differences(site, adopt_keys=True, retire_revived=True)
+        for file in (*further, copy):
+            await restore(site, file)
+        await send_differences(site, adopt_keys=True, retire_revived=True)
+        assert [entry.split()[0] for entry in await listed(site)] == ["manual", "manual"]
+        await site.write("pki/issue/web", common_name="web")
+        await send_differences(site, "dismiss")
