@@ -43,6 +43,7 @@ EXPECTED_VIOLATIONS = {
         "absent_object_is_taken_for_new": ("undone",),
         "unsent_keys_are_copied": ("overwritten",),
         "repair_sets_the_newer_password": ("revived",),
+        "replaced_state_counts_as_later": ("return", "revived", "lost"),
     },
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
     "stalls": {"majority_contact_needs_a_leader": ("recovery",)},

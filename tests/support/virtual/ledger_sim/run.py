@@ -125,6 +125,9 @@ async def _restore(world: World, site: Site) -> Site:
     if ids := [difference["id"] for difference in await _differences(world, site) if difference["action"] == "retire"]:
         await site.write(f"{REPAIR}/apply", ids=ids, retire_revived=True)
     for difference in await _differences(world, site):
+        if difference["action"] == "manual" and "only the safety copy" in difference["detail"]:
+            await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])  # the ledger has the key as deleted
+            continue
         if difference["action"] != "recover":
             raise Violation(f"repair: {difference} remains")
         if "-recover-as=" in difference["detail"]:
