@@ -78,7 +78,9 @@ async def load_lineage(txn: Transaction) -> Lineage:
     """Return the lineage of a state. Raises BadRecord."""
     stored = await records.find(txn, LINEAGE_PATH, Lineage) or Lineage()
     branch = await txn.get_in_clear(restore_id.KEY) or b""
-    if branch == stored.branch or not restore_id.is_digest(branch):  # a failover keeps only the encrypted record
+    if branch == stored.branch:
+        return stored
+    if stored.branch and not restore_id.is_digest(branch):  # a failover keeps only the restore's revision
         return stored
     # An older release restored this state, or one that could not compare it, so the record is the snapshot's.
     ancestors = stored.ancestors

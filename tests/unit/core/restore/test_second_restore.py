@@ -300,3 +300,22 @@ async def test_return_does_not_disable_the_ca_that_a_repair_adopted_disabled(sit
         assert [entry.split()[0] for entry in await listed(site)] == ["manual", "manual"]
         await site.write("pki/issue/web", common_name="web")
         await send_differences(site, "dismiss")
+
+
+def test_failover_does_not_hide_a_restore_by_an_older_release() -> None:
+    async def test(old: Site, new: Site) -> None:
+        await new.follow(old)
+        await old.write("sys/mounts/transit", type="transit")
+        snapshot = await save(old)
+        await old.write(KEY)
+        copy = await save(old)
+        with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):  # as an older release restores
+            await restore(old, snapshot)
+        await send_differences(old, "dismiss")
+        await asyncio.sleep(20)
+        old.cluster.crash()
+        await new.recover(f"{DR}/secondary/promote", force=True)
+        await restore(new, copy)
+        assert await listed(new) == [f"manual {KEY}"]
+
+    run_with_plugins(test, TransitEngine, count=2)
