@@ -99,6 +99,8 @@ class Guards:
     """Raises Unavailable until the cluster has finished initializing itself."""
     check_leader: Callable[[], None] = field(default=lambda: None)
     """Raises NoLeader once this node has been without a leader for too long to serve even stale reads."""
+    check_awake: Callable[[], None] = field(default=lambda: None)
+    """Raises NoLeader while this node must serve nothing because it was paused. `check_leader` includes it."""
     check_disk_space: Callable[[], None] = field(default=lambda: None)
     """Raises NoSpace when secrets engines must not store more data."""
     check_fence: Callable[[], None] = field(default=lambda: None)

@@ -158,6 +158,7 @@ class Core:
             methods=hooks_by_type(self._plugins.methods),
             gate=self._gate,
             check_leader=guards.check_leader,
+            check_awake=guards.check_awake,
             role=guards.role,
             waited_s=guards.waited_s,
         )

@@ -78,6 +78,10 @@ class Contact(NamedTuple):
     """Since that, or since a challenge that a majority of the voters answered. It only keeps the node unsealed."""
     alone: bool
     """Whether this node is the only voter."""
+    is_answered: bool
+    """Whether a majority of the voters has answered a challenge that was sent after the latest `confirm_contact`."""
+    is_current: bool
+    """Whether this node has applied a commit index that a leader confirmed after that call."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -198,6 +202,10 @@ class Consensus(Protocol):
 
     def contact(self) -> Contact:
         """Return the age of this node's contact with its cluster. Cheaper than `status`."""
+        ...
+
+    def confirm_contact(self) -> None:
+        """Ask the members for new proofs of contact, until they arrive or this node is sealed. See `Contact`."""
         ...
 
     def is_member(self) -> bool:

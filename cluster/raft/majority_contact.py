@@ -57,6 +57,10 @@ class MajorityContact:
         """Return whether a majority has answered one of the last few challenges."""
         return self.age_s(now_s) <= _RECENT_CHALLENGES * self._timing.challenge_s
 
+    def expedite(self) -> None:
+        """Make the next challenge due immediately."""
+        self._due_s = -math.inf
+
     def challenge(self, peers: Collection[str], now_s: float) -> None:
         """Send a challenge to the peers, if one is due."""
         if now_s < self._due_s or self._self_id not in self._journal.configurations.peers:

@@ -364,6 +364,9 @@ class RaftNode:
     def contact(self) -> Contact:
         return self._started().contact()
 
+    def confirm_contact(self) -> None:
+        self._started().confirm_contact()
+
     def _started(self) -> Raft:
         if self._machine is None:
             raise Unavailable("consensus is not running on this node; use another node")

@@ -75,6 +75,7 @@ from holdfast.cluster.raft.vote_rules import (
     may_campaign,
     may_vote,
 )
+from holdfast.cluster.raft.waking import Waking
 from holdfast.proto.errors import Conflict, Corruption, Diverged, Fatal, HoldfastError, NoLeader, StorageFailed
 from holdfast.storage.compatibility import compares_histories
 from holdfast.storage.feature_level import SEAL_KEY
@@ -171,6 +172,7 @@ class Raft(Chassis):
         self.majority = MajorityContact(
             node_id, journal, timing, new_question=self.barriers.new_question, send=self._send
         )
+        self._waking = Waking(self.majority, self.barriers)
         self._mismatched_peers: set[str] = set()
         self._condemn_on_corruption = _CondemnOnCorruption(journal)
         self.node_id = node_id
@@ -329,6 +331,13 @@ class Raft(Chassis):
         if eligible != self._announced_eligible:
             self.eligible = eligible
             self._request_maintenance()
+        if not eligible:
+            self._waking.cancel()
+
+    def confirm_contact(self) -> None:
+        """Ask for proofs of contact that are newer than this call. `contact` reports them."""
+        self._waking.begin(self._clock())
+        self._request_maintenance()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
         """Register the staging store into which the snapshot file with this SHA-256 was unpacked for a restore."""
@@ -378,6 +387,8 @@ class Raft(Chassis):
             leader_age_s=leader_age_s,
             majority_age_s=min(leader_age_s, self.majority.age_s(self._clock())),
             alone=self.log.configurations.voters == (self.node_id,),
+            is_answered=self._waking.is_answered(self._clock()),
+            is_current=self._waking.is_current,
         )
 
     def is_far(self) -> bool:
@@ -429,7 +440,10 @@ class Raft(Chassis):
         """Run maintenance work, which need not follow every message or call immediately."""
         if self.role is Role.FOLLOWER:
             self._read_index.prove_contact(now_s)
-        if self.quorum_contact_age_s() > self._timing.challenge_s and not self.history_guard.is_blank:
+        if self._waking.is_active:
+            self._waking.step(now_s)
+        needs_proof = self._waking.is_active or self.quorum_contact_age_s() > self._timing.challenge_s
+        if needs_proof and not self.history_guard.is_blank:
             self.majority.challenge(self._contacts.addresses, now_s)
         with self._condemn_on_corruption:
             self._compare_state()

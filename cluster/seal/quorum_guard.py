@@ -10,9 +10,10 @@ Only contact that was seen can be lost. A node that has had no quorum since it s
 without one, is watched from its first contact on. Sealing it again immediately would only lead operators to disable the
 guard.
 
-A gap between observations that exceeds the grace period seals the node, whatever the reported contact age. A follower
-that resumes first reads the leader's old heartbeats from its sockets and may mistake them for contact, although it had
-none during the pause. A single voter is its own quorum and cannot lose it this way. For shorter pauses the error
+After a gap between observations that exceeds the grace period, the reported contact age is ignored: a follower that
+resumes first reads the leader's old heartbeats from its sockets and may mistake them for contact. The node serves no
+clients (`check_awake`), and seals unless a majority answers a new challenge within the grace period. It serves again
+once it has also caught up. A single voter is its own quorum and cannot lose it this way. For shorter pauses the error
 remains: contact may appear newer than it is by less than one grace period, so a follower that is paused repeatedly
 seals within twice the grace period.
 
@@ -84,23 +85,28 @@ class RemovalGuard:
 
 # QuorumWatch decides, from the time and the age of quorum contact, when a node must seal itself.
 #
-#     idle --(fresh contact)--> armed --(contact older than the grace, or no check for as long)--> idle, seal
+#     idle --(fresh contact)--> armed --(contact older than the grace)--> idle, seal
+#                               armed --(a pause)--> asking --(an answer)--> armed
+#                                                    asking --(no answer within the grace)--> idle, seal
 #
 # Only contact that this process has seen can be lost. A node is idle if it has had no quorum since it started, or if it
 # was deliberately unsealed without one. The first contact arms it.
-#
-# A paused node (SIGSTOP, a suspended machine) must decide from what it knew *before* the pause: on resuming, it may
-# read old messages and mistake them for contact. A gap between observations that exceeds the grace period therefore
-# counts as lost contact, whatever the current contact age is.
+
+_PAUSE_SHARE = 0.8
+"""A gap of this share of the grace period also counts as a pause if the contact has expired during it. Contact is a
+little older than the last check, so a pause just below the grace period would otherwise seal without asking.
+"""
 
 
 class WatchResult(enum.Enum):
     """The result of a check for quorum contact. LOST and SLEPT require sealing the node.
 
-    LOST: there was no contact for the grace period. SLEPT: no check ran for that long, as when the process was paused.
+    WOKE: the process was paused, and must send a new challenge. LOST: there was no contact for the grace period.
+    SLEPT: no majority answered in time after a pause.
     """
 
     HOLD = "hold"
+    WOKE = "woke"
     LOST = "lost"
     SLEPT = "slept"
 
@@ -108,7 +114,7 @@ class WatchResult(enum.Enum):
 class QuorumWatch:
     """Detects quorum loss. Times are seconds on a monotonic clock that also runs while the machine is suspended.
 
-    grace_s: how long contact may be lost.
+    grace_s: how long contact may be lost, and how long a node waits for an answer after a pause.
     start_s: when this process joined consensus, or later. A contact time up to then is only the initial value, not real
         contact.
     """
@@ -119,6 +125,8 @@ class QuorumWatch:
         self._start_s = start_s
         self._seen_s = start_s
         self._armed = False
+        self.answer_by_s: float | None = None
+        """After a pause, the time by which a majority must have answered; None unless the node is asking."""
 
     @property
     def armed(self) -> bool:
@@ -130,27 +138,40 @@ class QuorumWatch:
         """The monotonic time at which quorum contact was last checked."""
         return self._seen_s
 
-    def observe(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> WatchResult:
+    def observe(
+        self, now_s: float, contact_age_s: float, *, alone: bool = False, is_answered: bool = False
+    ) -> WatchResult:
         """Record an observation. After returning LOST or SLEPT once, the watch is idle until it sees contact again.
 
         contact_age_s: the age of the last quorum contact, or the uptime if there was none. Read it after `now_s`, so
             that the contact never appears newer than it is.
         alone: this node is the only voter, so it cannot lose contact during a pause.
+        is_answered: a majority has answered a challenge that was sent after the latest WOKE.
         """
         assert now_s >= self._seen_s, "time goes back"
         gap_s, self._seen_s = now_s - self._seen_s, now_s
-        slept = gap_s > self.grace_s and not alone
         fresh = contact_age_s <= self.grace_s and now_s - contact_age_s > self._start_s
-        lost = self._armed and (slept or not fresh)
+        slept = gap_s > self.grace_s * (1 if fresh else _PAUSE_SHARE) and not alone
+        if self.answer_by_s is not None and now_s > self.answer_by_s:
+            self.answer_by_s = None
+            self._armed = False
+            return WatchResult.SLEPT
+        if self._armed and slept:
+            if self.answer_by_s is None:
+                self.answer_by_s = now_s + self.grace_s
+            return WatchResult.WOKE
+        if self.answer_by_s is not None and not is_answered:
+            return WatchResult.HOLD
+        self.answer_by_s = None
+        lost = self._armed and not fresh
         # The first observation after a pause does not count; the next one decides.
         self._armed = fresh and not slept
-        if lost:
-            return WatchResult.SLEPT if slept else WatchResult.LOST
-        return WatchResult.HOLD
+        return WatchResult.LOST if lost else WatchResult.HOLD
 
     def opened(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> None:
         """Record that the node was just unsealed, and forget any earlier loss of contact."""
         self._armed = False
+        self.answer_by_s = None
         self.observe(now_s, contact_age_s, alone=alone)
 
     def __repr__(self) -> str:
@@ -160,6 +181,11 @@ class QuorumWatch:
 _INTERVAL_S_MAX = 1.0
 _FRESH_S_MAX = 0.05
 """How long, in seconds, requests may reuse a check of quorum contact instead of querying consensus again."""
+
+_WAKING = (
+    "this node was paused, and serves nothing until it has reached a majority and caught up with a leader: use another"
+    " node, or retry"
+)
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -217,10 +243,17 @@ class QuorumGuard:
         """Whether the last check found contact with a majority, but none with a leader for the grace period."""
         self.lost_quorum = False
         """Whether this guard sealed the node and it has not been unsealed since."""
+        self.is_waking = False
+        """Whether the node has kept its keys through a pause, and still lacks an answer or has not caught up."""
+        self.on_waking_change: Callable[[], None] = lambda: None
+        """Called when `is_waking` changes while the node is unsealed. Must not block."""
+        self._paused_s = 0.0
+        self._was_sealed = True
 
     def start(self) -> None:
         """Start watching. Call once, after consensus has started and before the node can be unsealed."""
         assert self._unsubscribe is None, "started twice"
+        self._was_sealed = self._seal.sealed
         self._unsubscribe = self._seal.on_change(self._changed)
         if self._enabled:
             self._watch = QuorumWatch(grace_s=self._grace_s, start_s=self._runtime.monotonic())
@@ -241,7 +274,7 @@ class QuorumGuard:
         return self._seal.barrier
 
     def check(self) -> None:
-        """Seal the node if quorum contact has been lost for the grace period."""
+        """Seal the node if quorum contact has been lost for the grace period, and ask the members after a pause."""
         watch = self._watch
         if watch is None or self._runtime.monotonic() - watch.seen_s < self._fresh_s:
             return
@@ -249,13 +282,37 @@ class QuorumGuard:
         now_s = self._runtime.monotonic()
         contact = self._consensus.contact()
         age_s = contact.majority_age_s
-        verdict = watch.observe(now_s, age_s, alone=contact.alone)
+        verdict = watch.observe(now_s, age_s, alone=contact.alone, is_answered=contact.is_answered)
         self._lacks_leader = watch.armed and contact.leader_age_s > self._grace_s
-        if verdict is WatchResult.HOLD or self._seal.sealed:
+        if verdict is WatchResult.HOLD:
+            if self.is_waking and watch.answer_by_s is None and contact.is_current:
+                self._resume()
+        elif self._seal.sealed:
             return
+        elif verdict is WatchResult.WOKE:
+            self._ask(now_s - before_s)
+        else:
+            self._seal_node(verdict, age_s)
+
+    def _ask(self, paused_s: float) -> None:
+        self.is_waking = True
+        self._paused_s = paused_s
+        self._consensus.confirm_contact()
+        _log.warning("woke_from_pause", paused_s=round(paused_s, 3), grace_s=self._grace_s)
+        self.on_waking_change()
+
+    def _resume(self) -> None:
+        self.is_waking = False
+        _log.info("serving_after_pause")
+        self.on_waking_change()
+
+    def _seal_node(self, verdict: WatchResult, age_s: float) -> None:
         self.lost_quorum = True
         if verdict is WatchResult.SLEPT:
-            reason = f"this node was paused for {now_s - before_s:.1f} s, longer than the grace of {self._grace_s:g} s"
+            reason = (
+                f"this node was paused for {self._paused_s:.1f} s, and no majority of the voters answered it within"
+                f" {self._grace_s:g} s afterwards"
+            )
         else:
             reason = f"contact with a quorum was lost for {self._grace_s:g} s"
         # Drop the keys first, so that a blocked log cannot delay sealing.
@@ -263,9 +320,17 @@ class QuorumGuard:
         _log.warning("sealed_on_quorum_loss", cause=verdict.value, grace_s=self._grace_s, contact_age_s=round(age_s, 3))
         self._on_sealed()
 
-    def check_leader(self) -> None:
-        """Raise NoLeader if only its contact with a majority keeps this node unsealed."""
+    def check_awake(self) -> None:
+        """Raise NoLeader until a node that was paused has reached a majority and caught up."""
         self.check()
+        if self.is_waking:
+            raise NoLeader(_WAKING)
+
+    def check_leader(self) -> None:
+        """Raise NoLeader like `check_awake`, and if only its contact with a majority keeps this node unsealed."""
+        self.check()
+        if self.is_waking:
+            raise NoLeader(_WAKING)
         if not self._lacks_leader or self._seal.sealed:
             return
         if self._consensus.contact().leader_age_s > self._grace_s:  # a leader may have returned since the check
@@ -282,6 +347,8 @@ class QuorumGuard:
         """
         if self._watch is None or not self._watch.armed or self._seal.sealed:
             return None
+        if self._watch.answer_by_s is not None:
+            return max(0.0, self._watch.answer_by_s - self._runtime.monotonic())
         contact = self._consensus.contact()
         if contact.alone:
             return None
@@ -290,10 +357,18 @@ class QuorumGuard:
         return max(0.0, self._grace_s - contact.majority_age_s)
 
     def _on_timer(self) -> None:
-        self._timer = self._call_later(self._interval_s, self._on_timer)
-        self.check()
+        try:
+            self.check()
+        finally:
+            # An answer counts only once it is seen, and the next pause may be near.
+            interval_s = 2 * self._fresh_s if self.is_waking else self._interval_s
+            self._timer = self._call_later(interval_s, self._on_timer)
 
     def _changed(self, status: SealStatus) -> None:
+        if status.sealed == self._was_sealed:
+            return
+        self._was_sealed = status.sealed
+        self.is_waking = False
         if status.sealed:
             return
         self.lost_quorum = False

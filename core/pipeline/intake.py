@@ -56,6 +56,8 @@ class Intake:
     """Returns the open barrier; raises Uninitialized or Sealed."""
     check_leader: Callable[[], None]
     """See `Guards.check_leader`."""
+    check_awake: Callable[[], None]
+    """See `Guards.check_awake`."""
     role: Callable[[], ClusterRole]
     waited_s: Callable[[], float]
     """Returns how long a request may have waited unread (`SuspensionDetector`)."""

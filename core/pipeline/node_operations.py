@@ -129,6 +129,9 @@ class ActionRunner:
                 "this operation applies to the node that receives it: upgrade that node, then send the request to"
                 " it again"
             )
+        is_status_or_seal = not action.on_leader and (action.guard is Guard.NOTHING or action.alone)
+        if not is_status_or_seal:
+            self.intake.check_awake()
         if action.without_cluster is not None and not self.intake.consensus.status().peers:
             await action.without_cluster()
         try:
@@ -371,6 +374,7 @@ class ActionRunner:
 
         if action is None or not action.alone:
             await self.intake.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
+            self.intake.check_awake()
         elif not call.request.operation.writes:
             self.intake.check_leader()
         return await self.with_authorization(msgspec.structs.replace(call, approval=waited), decide)

@@ -69,6 +69,7 @@ def build_health(
         front_end=client_side,
         runtime=base.runtime,
     )
+    keys.sealing.on_waking_change(node.announce_change)
     base.metrics.watch(partial(_read_state, base, consensus, keys, requests))
     base.metrics.add_collector(node.collector)
     if config.telemetry.vault_aliases:

@@ -108,6 +108,7 @@ def _read_conditions(
         initialization_advice=leader.initialization.advise(),
         join_problem=keys.automatic_join.problem,
         seconds_until_seal=keys.sealing.seconds_until_seal(),
+        is_waking=keys.sealing.is_waking,
         failed_checks=later.health.node.failed_checks(),
     )
 

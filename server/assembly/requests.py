@@ -122,6 +122,7 @@ def _build_guards(
         role=lambda: replication.role,
         check_initialized=consensus.initialization_gate.check,
         check_leader=keys.sealing.check_leader,
+        check_awake=keys.sealing.check_awake,
         check_disk_space=audit.disk.check,
         check_fence=replication.fence.check_writes,
         check_side_effects=replication.fence.check_side_effects,

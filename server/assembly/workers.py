@@ -32,6 +32,7 @@ def collect_worker_parts(
         consensus=consensus.instrumented,
         read=read_record,
         barrier=consensus.barrier,
+        check_awake=requests.guards.check_awake,
         rate_limiter=requests.rate_limiter,
         audit=audit.auditing.devices,
         role=lambda: consensus.replication.role,

@@ -75,7 +75,7 @@ class Sealing:
             node_id=node_id,
             share_with_peers=settings.shares_with_peers,
             runtime=runtime,
-            check=self._guard.check,
+            check=self._guard.check_awake,
             trusts=trusts,
             on_handover=handed_over,
         )
@@ -162,8 +162,21 @@ class Sealing:
     def check(self) -> None:
         self._guard.check()
 
+    @property
+    def is_waking(self) -> bool:
+        """Whether the last check found that this node was paused, and must not serve yet."""
+        return self._guard.is_waking
+
+    def on_waking_change(self, listener: Callable[[], None]) -> None:
+        """Set the single listener that is called when `is_waking` changes while the node is unsealed."""
+        self._guard.on_waking_change = listener
+
+    def check_awake(self) -> None:
+        """Raise NoLeader until a node that was paused has reached a majority and caught up."""
+        self._guard.check_awake()
+
     def check_leader(self) -> None:
-        """Raise NoLeader if only its contact with a majority keeps this node unsealed."""
+        """Raise NoLeader like `check_awake`, and if only its contact with a majority keeps this node unsealed."""
         self._guard.check_leader()
 
     def seconds_until_seal(self) -> float | None:

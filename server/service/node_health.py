@@ -146,6 +146,8 @@ class NodeHealth:
         self._sealing.check()
         if self._front_end.is_stopping:
             return HealthState.STOPPING
+        if self._sealing.is_waking:
+            return HealthState.NO_LEADER
         return state_of(
             self._consensus,
             initialized=self._seal.initialized,

@@ -203,6 +203,8 @@ class Conditions:
     """Why the node has not joined a cluster automatically."""
     seconds_until_seal: float | None
     """How long the node stays unsealed without further quorum contact; None for no limit."""
+    is_waking: bool
+    """Whether the node was paused, and must not serve yet."""
     failed_checks: Sequence[FailedCheck]
 
 
@@ -402,6 +404,10 @@ class SealPaths:
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {conditions.reminder}".strip()
         if report.reason != Reason.DR_SECONDARY:  # a role needs no action
             step = f"{explain(report.reason)} {step}".strip()
+        if conditions.is_waking:
+            step = (
+                f"This node was paused, and serves again once it has reached a majority and caught up. {step}".strip()
+            )
         if consensus.slow_disk:
             advice = f"This node's disk takes {consensus.sync_s * 1000:.0f} ms to sync: check its load and I/O limits."
             step = f"{step} {advice}".strip()

@@ -93,6 +93,9 @@ class InstrumentedConsensus(Consensus):
     def contact(self) -> Contact:
         return self._inner.contact()
 
+    def confirm_contact(self) -> None:
+        self._inner.confirm_contact()
+
     def overdue(self) -> bool:
         return self._inner.overdue()
 

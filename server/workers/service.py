@@ -56,6 +56,7 @@ class NodeParts:
     handle, hand_over: serve a request like `Core.handle` and `Core.handle_for_worker`.
     read: returns a record like `Consensus.get`, without yielding to the event loop.
     barrier: returns the open barrier after checking quorum contact; raises Sealed.
+    check_awake: as in `Guards`.
     send_clients: has the leader store a worker's new clients.
     clock_offset_s: returns `ClusterClock.offset_s`.
     explain_purge_hold: as in `Runtime`.
@@ -70,6 +71,7 @@ class NodeParts:
     consensus: Consensus
     read: Callable[[bytes], Record | None]
     barrier: Callable[[], Barrier]
+    check_awake: Callable[[], None]
     rate_limiter: RateLimiter
     audit: AuditDevices
     send_clients: Callable[[bytes], Awaitable[None]]
@@ -193,6 +195,7 @@ class WorkerService:
 
     async def _submit(self, submission: bytes, deadline_s: float, is_retried: bool) -> int | bytes | None:  # noqa: FBT001
         self._send_keys()
+        self._parts.check_awake()
         link = self._parts.core.leader_link
         return pack_outcome(await link.submit(submission, _remaining_s(deadline_s), is_retried=is_retried))
 

@@ -73,6 +73,7 @@ _NO_CONDITIONS = Conditions(
     initialization_advice="",
     join_problem="",
     seconds_until_seal=None,
+    is_waking=False,
     failed_checks=(),
 )
 

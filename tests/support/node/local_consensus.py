@@ -97,6 +97,7 @@ class LocalConsensus:
         self.holds_lease = False
         self.overdue_turns = 0
         self.quorum_contact_age_s = 0.0
+        self.is_answered = self.is_current = True
         self.majority_responds = False
         self.faults: deque[Fault] = deque()
         self.proposed: list[Batch] = []
@@ -258,7 +259,12 @@ class LocalConsensus:
             leader_age_s=self.quorum_contact_age_s,
             majority_age_s=0.0 if self.majority_responds else self.quorum_contact_age_s,
             alone=[one.node_id for one in self.members.values() if one.voter] == [self.node_id],
+            is_answered=self.is_answered,
+            is_current=self.is_current,
         )
+
+    def confirm_contact(self) -> None:
+        self.is_answered = self.is_current = False
 
     def overdue(self) -> bool:
         self.overdue_turns -= 1

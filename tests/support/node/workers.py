@@ -86,6 +86,7 @@ class NodeWithWorkers(CoreNode):
     def create_parts(self) -> NodeParts:
         """Return the components of the main process that workers use."""
         return NodeParts(
+            check_awake=lambda: None,
             core=self.core,
             app=AsyncMock(),
             leader_address=lambda: "",

@@ -107,11 +107,22 @@ class Front:
         )
         self.guard.start()
         self._suspension = SuspensionDetector(lambda: PACE * process.clock())
+        self._polled_s = process.clock()
+        self._committed_in_pause = 0
+        """The cluster's commit index at the end of the last long pause through which this node kept its keys."""
         self._poll()
 
     def _poll(self) -> None:
         self._suspension.poll()
+        self._note_pause()
         self._call_later(LOOK_S, self._poll)
+
+    def _note_pause(self) -> None:
+        gap_s = self.process.clock() - self._polled_s
+        self._polled_s += gap_s
+        is_alone = self.process.machine.log.configurations.voters == (self.process.node_id,)
+        if gap_s > self._grace_s + 2 * LOOK_S and not self.keys.sealed and not is_alone:
+            self._committed_in_pause = self._world.checks.commit
 
     # The guard's dependencies
 
@@ -128,6 +139,10 @@ class Front:
             )
         return contact
 
+    def confirm_contact(self) -> None:
+        """See Consensus."""
+        self.process.machine.confirm_contact()
+
     @property
     def _patience_s(self) -> float:
         """The time that a pause below the quorum timeout can hide from a follower (DESIGN.md, "Pauses")."""
@@ -143,6 +158,8 @@ class Front:
 
     def _turned(self, sealed: bool, reason: str) -> None:
         self.process.machine.set_eligible(eligible=not sealed)
+        self._polled_s = self.process.clock()
+        self._committed_in_pause = 0
         if not sealed:
             what = "unsealed"
         elif "was paused" in reason:
@@ -234,6 +251,14 @@ class Front:
             on_found(error, 0)
             return
         found, applied = self._found(keys), self.process.machine.machine.applied.index
+        self._note_pause()
+        if applied < self._committed_in_pause:
+            raise Violation(
+                f"{self.process.node_id} reads at {applied} after a pause in which {self._committed_in_pause} was"
+                " committed"
+            )
+        if self._committed_in_pause:
+            self._world.trace.count("read after a long pause", self.process.node_id)
         if self._world.random.random() < 0.1:
             self._world.trace.count("slow audit", self.process.node_id)
             self._call_later(1.2 * self._world.random.random(), lambda: self._give(found, applied, on_found))

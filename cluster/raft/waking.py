@@ -1,0 +1,57 @@
+"""What a node learns about its cluster after a long pause, when no message that it has received may be recent.
+
+DESIGN.md, "Waking from a pause", has the safety argument.
+"""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+
+from holdfast.cluster.raft.majority_contact import MajorityContact
+from holdfast.cluster.raft.reads import Barrier, Barriers
+from holdfast.proto.errors import Cancelled, HoldfastError, Overloaded
+
+
+class Waking:
+    """Obtains two proofs that are newer than the latest call of `begin`."""
+
+    def __init__(self, majority: MajorityContact, barriers: Barriers) -> None:
+        self._majority = majority
+        self._barriers = barriers
+        self._began_s = -math.inf
+        self._barrier: Barrier | None = None
+        self.is_active = False
+        """Whether `step` has work to do."""
+        self.is_current = True
+        """Whether this node has applied a commit index that a leader confirmed since then."""
+
+    def begin(self, now_s: float) -> None:
+        """Discard the earlier proofs, and ask for new ones."""
+        self.cancel()
+        self._began_s = now_s
+        self._majority.expedite()
+        self.is_active = True
+        self.is_current = False
+
+    def cancel(self) -> None:
+        """Stop asking. A missing proof stays missing."""
+        self.is_active = False
+        if self._barrier is not None:
+            self._barrier.resolve(Cancelled("the node no longer waits for a leader"))
+
+    def is_answered(self, now_s: float) -> bool:
+        """Return whether a majority of the current voters has answered a challenge that was sent since then."""
+        return self._majority.age_s(now_s) <= now_s - self._began_s
+
+    def step(self, now_s: float) -> None:
+        """Start the read barrier, which has no timeout, or finish once both proofs have arrived."""
+        if self.is_current:
+            self.is_active = not self.is_answered(now_s)
+        elif self._barrier is None:
+            with suppress(Overloaded):  # the next step tries again
+                self._barrier = self._barriers.add(self._passed)
+
+    def _passed(self, result: int | HoldfastError) -> None:
+        self._barrier = None
+        self.is_current = not isinstance(result, HoldfastError)
