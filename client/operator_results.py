@@ -220,6 +220,8 @@ class Peer:
     match_index: the highest log index that is durable on the member.
     last_contact_ms: the time since the leader last heard from the member.
     eligible: the member is unsealed and its clock is not wrong, so it can be the leader.
+    sealed: None if the leader does not know, or runs a release up to 0.7.0.
+    impairments: why the member should not lead, the worst first, such as `audit_failed` or `clock_skewed`.
     """
 
     node_id: str
@@ -231,6 +233,8 @@ class Peer:
     connected: bool = False
     last_contact_ms: int = 0
     eligible: bool = False
+    sealed: bool | None = None
+    impairments: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -94,9 +94,9 @@ static void pause_ms(uint32_t ms) {
   }
 }
 
-/* Reads the delay again every 100 ms, so that healing ends a stalled sync. */
-static void delay_sync(void) {
-  for (uint32_t waited = 0, delay; (delay = control->sync_delay_ms) > waited; waited += 100) {
+/* Reads the delay again every 100 ms, so that healing ends a stalled call. */
+static void delay_call(const volatile uint32_t *delay_ms) {
+  for (uint32_t waited = 0, delay; (delay = *delay_ms) > waited; waited += 100) {
     pause_ms(delay - waited < 100 ? delay - waited : 100);
   }
 }
@@ -245,7 +245,7 @@ int rename(const char *from, const char *to) {
 /* Returns whether the write may proceed; if so, the lock is held. */
 static int write_begins(int fd, uint64_t offset, int positioned, uint64_t length) {
   struct tracked *file = tracked(fd);
-  pause_ms(control->write_delay_ms);
+  delay_call(&control->write_delay_ms);
   __atomic_add_fetch(&control->writes, 1, __ATOMIC_RELAXED);
   uint32_t failure = control->write_errno;
   if (failure) {
@@ -331,7 +331,7 @@ static int synced(int fd, long call) {
   }
   pthread_mutex_unlock(&lock);
   __atomic_add_fetch(&control->syncs, 1, __ATOMIC_RELAXED);
-  delay_sync();
+  delay_call(&control->sync_delay_ms);
   int result = 0, failed = control->sync_errno;
   if (!failed && !control->sync_lies) {
     result = syscall(call, fd);

@@ -165,6 +165,11 @@ def stalled_sync(target: Target) -> Fault:
     return _bad_disk(target, "stalled sync", {"sync_delay_ms": 86_400_000})
 
 
+def blocked_writes(target: Target) -> Fault:
+    """Make every write and sync hang until the fault is healed, or for a day. That blocks the node's event loop."""
+    return _bad_disk(target, "blocked writes", {"sync_delay_ms": 86_400_000, "write_delay_ms": 86_400_000})
+
+
 def lying_sync(target: Target) -> Fault:
     """Make every sync report success without persisting anything.
 

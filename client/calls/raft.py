@@ -36,4 +36,8 @@ def _index(response: pb.JoinResponse | pb.RemovePeerResponse) -> int:
 
 
 def _peers(response: pb.ListPeersResponse) -> PeerList:
-    return result(PeerList, response, peers=tuple(result(Peer, peer) for peer in response.peers))
+    return result(PeerList, response, peers=tuple(map(_peer, response.peers)))
+
+
+def _peer(peer: pb.Peer) -> Peer:
+    return result(Peer, peer, sealed=peer.sealed if peer.HasField("sealed") else None)

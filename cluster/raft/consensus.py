@@ -12,6 +12,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.storage.batch import Batch, Record
 
 LARGE_RECORD_BYTES = 64 * 1024
@@ -59,7 +60,11 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeerProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """A member's replication progress. A follower knows only its own progress."""
+    """A member's replication progress. A follower knows only its own progress.
+
+    eligible: the member can serve requests.
+    impairments: why it should not lead, the worst first.
+    """
 
     member: Member
     leader: bool
@@ -67,6 +72,7 @@ class PeerProgress(msgspec.Struct, frozen=True, kw_only=True):
     connected: bool
     last_contact_ms: int
     eligible: bool
+    impairments: tuple[Impairment, ...] = ()
 
 
 class Contact(NamedTuple):
@@ -282,8 +288,11 @@ class Consensus(Protocol):
         """
         ...
 
-    def set_low_on_disk(self, *, low: bool) -> None:
-        """Set whether this node's free disk space is below its reserve. Reported in the next heartbeat response."""
+    def set_impaired(self, impairment: Impairment, *, is_impaired: bool) -> None:
+        """Set whether this node's audit devices, free disk space or clock make it a poor leader.
+
+        A follower reports that in its next heartbeat response. A leader transfers leadership to a fitter voter.
+        """
         ...
 
     def low_on_disk(self) -> frozenset[str]:
@@ -291,7 +300,7 @@ class Consensus(Protocol):
         ...
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:
-        """Transfer leadership to `target` (empty: the best eligible member), and return the new leader's id.
+        """Transfer leadership to `target` (empty: the fittest other voter), and return the new leader's id.
 
         Raises NotLeader, FailedPrecondition (no such member, or no member has caught up), Unavailable (the transfer
         timed out and will not happen) or OutcomeUnknown (it may still happen).

@@ -12,7 +12,6 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.autopilot import Autopilot
-from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER
 from holdfast.cluster.raft.divergence import Comparison
 from holdfast.cluster.raft.entries import Entry, Position
 from holdfast.cluster.raft.journal import Journal
@@ -20,7 +19,7 @@ from holdfast.cluster.raft.lease import lease_s
 from holdfast.cluster.raft.log_compaction import lag
 from holdfast.cluster.raft.messages import Append, AppendReply, Commit, MalformedMessage, Message, TimeoutNow
 from holdfast.cluster.raft.progress import Mode, Progress
-from holdfast.cluster.raft.quorum import is_majority, reached_by_majority
+from holdfast.cluster.raft.quorum import reached_by_majority
 from holdfast.cluster.raft.reads import ReadRounds
 from holdfast.cluster.raft.timing import Limits, Timing
 
@@ -88,6 +87,8 @@ class Leadership:
         """The time between entries that do not wait for the previous one's commit; infinite if the quorum is near."""
         self.slow_sync_ms = 0
         """How long this node's syncs take if its disk is slow, otherwise 0."""
+        self.audit_test_due_s = float("-inf")
+        """When this leader may have the members' audit devices tested again."""
         self._may_lease = timing.leader_lease
         self._lease_until_s = float("-inf")
 
@@ -347,6 +348,7 @@ class Leadership:
             raise MalformedMessage("the peer acknowledged a heartbeat or a log entry that this leader never sent")
         progress.eligible, progress.low_on_disk = reply.eligible, reply.low_on_disk
         progress.report = reply.report
+        progress.fitness = reply.fitness
         if reply.round > progress.round:
             progress.round, sent_s = reply.round, reply.round / _ROUNDS_PER_S
             progress.contact_s = max(progress.contact_s, sent_s)
@@ -446,24 +448,14 @@ class Leadership:
         ]
         return [node_id for _, node_id in sorted(fit)]
 
-    def find_faster_successor(self, now_s: float) -> str:
-        """Return the nearest voter that can replace this leader, whose disk is slow; empty if there is none.
+    def discard_audit_tests(self) -> None:
+        """Forget the results of the members' audit tests, so that they are repeated as soon as they matter."""
+        if self.audit_test_due_s > float("-inf"):
+            self.audit_test_due_s = float("-inf")
+            for progress in self.progress.values():
+                progress.can_audit = None
 
-        It must reach a quorum of current voters with clearly faster disks. Otherwise its election and its commits
-        would still wait for a slow one. A voter that does not report its speed counts only for that quorum.
-        """
-        index = min(self.commit, self._journal.synced)
-        heard_s = now_s - self._timing.quorum_timeout_s
-        faster: dict[str, Progress] = {}
-        for name in self.successors():
-            progress = self.progress[name]
-            is_faster = progress.report is None or progress.report.sync_ms * CLEARLY_FASTER <= self.slow_sync_ms
-            if is_faster and progress.is_present(index, heard_s - progress.round_trip.seconds):
-                faster[name] = progress
-        for name, progress in sorted(faster.items(), key=lambda item: item[1].round_trip.seconds):
-            if progress.report is None or not progress.eligible or progress.low_on_disk:
-                continue
-            reached = faster.keys() & {name, *progress.report.connected}
-            if is_majority(len(reached), len(self._journal.configurations.voters)):
-                return name
-        return ""
+    def appoint(self, successor: str) -> None:
+        """Tell a voter to campaign immediately, because this leader is leaving the cluster."""
+        self.end_lease()
+        self._send(successor, TimeoutNow(term=self._term))

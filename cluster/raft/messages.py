@@ -144,6 +144,16 @@ class SuccessorReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True
     connected: Names
 
 
+class FitnessReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
+    """Why the sender should not lead, as sums of `Impairment` values.
+
+    recent: also those that ended too recently for an automatic transfer to the sender.
+    """
+
+    current: Count = 0
+    recent: Count = 0
+
+
 class AppendReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=6, gc=False):
     """The response to an Append, sent once everything that it acknowledges is durable.
 
@@ -154,7 +164,9 @@ class AppendReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, ta
         version that makes no such promise.
     owes: the `acknowledged_before_loss` index that the sender has recorded, while it does not vote for that reason.
     low_on_disk: the sender's free disk space is below its reserve.
-    report: sent only to a leader whose disk is slow.
+    report: sent only to a leader whose disk is slow, by a node that has no worse impairment.
+    eligible: the sender can serve requests. Release 0.7.0 also clears it while its clock is wrong.
+    fitness: None from releases up to 0.7.0.
     """
 
     term: Count
@@ -168,6 +180,7 @@ class AppendReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, ta
     owes: Count = 0
     low_on_disk: bool = False
     report: SuccessorReport | None = None
+    fitness: FitnessReport | None = None
 
 
 class Commit(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=7, gc=False):

@@ -57,6 +57,7 @@ from holdfast.cluster.raft.consensus import (
 )
 from holdfast.cluster.raft.entries import Position
 from holdfast.cluster.raft.exclusive import Exclusion
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.cluster.raft.history import NO_HISTORY, History, encode_header, split_header
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
@@ -70,6 +71,7 @@ from holdfast.cluster.raft.restore import Restoration, decode
 from holdfast.cluster.raft.state_copy import CopiedState
 from holdfast.cluster.raft.state_machine import DATA, StateMachine
 from holdfast.cluster.raft.status import status_of
+from holdfast.cluster.raft.succession import AuditTester
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.raft.transport import LinksTransport
 from holdfast.cluster.raft.worker import Worker
@@ -144,7 +146,8 @@ class RaftNode:
         self._on_left_behind = on_left_behind
         self._timing = timing or Timing()
         self._limits = limits or Limits()
-        self._eligible = self._low_on_disk = False
+        self._eligible = False
+        self._impairments: dict[Impairment, bool] = {}
         self._has_led = False
         self._other_lineage = b""
         self._stopped = self._ended = False
@@ -163,6 +166,8 @@ class RaftNode:
         """
         self.on_transitions: TransitionListener = lambda _transitions: None
         """Receives every committed write. A restore or a snapshot reports none: see `on_replaced`."""
+        self.test_audit: AuditTester = lambda _node_ids, _on_tested: None
+        """Called by an impaired leader before it transfers leadership to a member that may be unable to audit."""
         self.on_write_limit: Callable[[], None] = lambda: None
         self.on_read_limit: Callable[[], None] = lambda: None
         """Called when the queue of proposals, or that of reads, rejects one."""
@@ -196,9 +201,11 @@ class RaftNode:
             on_content_wanted=lambda sha256: self.on_content_wanted(sha256),
             on_replaced=self._replaced,
             on_transitions=lambda transitions: self.on_transitions(transitions),
+            test_audit=lambda node_ids, on_tested: self.test_audit(node_ids, on_tested),
         )
         self._machine.set_eligible(eligible=self._eligible)
-        self._machine.low_on_disk = self._low_on_disk
+        for impairment, is_impaired in self._impairments.items():
+            self._machine.set_impaired(impairment, is_impaired=is_impaired)
         self._machine.on_entries = self._entry_listener
         self._links.bind(
             on_message=lambda node_id, payload: self._guarded(partial(transport.receive, node_id, payload)),
@@ -651,10 +658,10 @@ class RaftNode:
         if self._machine is not None:
             self._machine.set_eligible(eligible=eligible)
 
-    def set_low_on_disk(self, *, low: bool) -> None:
-        self._low_on_disk = low
+    def set_impaired(self, impairment: Impairment, *, is_impaired: bool) -> None:
+        self._impairments[impairment] = is_impaired
         if self._machine is not None:
-            self._machine.low_on_disk = low
+            self._machine.set_impaired(impairment, is_impaired=is_impaired)
 
     def low_on_disk(self) -> frozenset[str]:
         leadership = None if self._machine is None else self._machine.leadership
@@ -666,9 +673,8 @@ class RaftNode:
             raise not_leader(machine.leader_id)
         if target and machine.log.configurations.current.member(target) is None:
             raise FailedPrecondition("no member has this node id; see the list of peers")
-        successors = machine.leadership.successors()
-        eligible = [name for name in successors if machine.leadership.progress[name].eligible]
-        chosen = target or next(iter(eligible or successors), "")
+        successors = machine.succession.rank(machine.leadership, self._runtime.monotonic())
+        chosen = target or next(iter(successors), "")
         if chosen == machine.node_id:
             return chosen
         if chosen not in successors:

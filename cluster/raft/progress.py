@@ -10,7 +10,8 @@ import enum
 from collections import deque
 from dataclasses import dataclass, field
 
-from holdfast.cluster.raft.messages import SuccessorReport
+from holdfast.cluster.raft.fitness import Impairment
+from holdfast.cluster.raft.messages import FitnessReport, SuccessorReport
 from holdfast.cluster.raft.round_trip import RoundTrip
 
 
@@ -43,6 +44,10 @@ class Progress:
     """The follower reported that its disk is nearly full."""
     report: SuccessorReport | None = None
     """From its latest response. None while the leader's disk is fast, and from releases that do not report."""
+    fitness: FitnessReport | None = None
+    """From its latest response. None before the first, and from releases that do not report."""
+    can_audit: bool | None = None
+    """The result of the latest test of its audit devices; None unless this leader is impaired and had them tested."""
     round_trip: RoundTrip = field(default_factory=RoundTrip)
     connected: bool = False
     """A session with the follower is open."""
@@ -70,6 +75,17 @@ class Progress:
         entries.
         """
         return self.connected and self.contact_s >= heard_s and self.match >= index and self.has_acknowledged_entries
+
+    @property
+    def impairments(self) -> int:
+        """Why the follower should not lead, as far as this leader knows."""
+        tested = Impairment.AUDIT_FAILED if self.can_audit is False else 0
+        if self.fitness is not None:
+            return self.fitness.current | tested
+        is_ineligible = self.round > 0 and not self.eligible
+        return (
+            tested | (Impairment.INELIGIBLE if is_ineligible else 0) | (Impairment.DISK_LOW if self.low_on_disk else 0)
+        )
 
     @property
     def has_acknowledged_entries(self) -> bool:

@@ -27,6 +27,7 @@ from holdfast.cluster.raft.contacts import Contacts
 from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER, DiskSpeed
 from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow, join_batches
+from holdfast.cluster.raft.fitness import CANNOT_SERVE, Impairment, ImpairmentHistory
 from holdfast.cluster.raft.history import FOUNDING_INDEX, ID_BYTES, History
 from holdfast.cluster.raft.history_guard import HistoryGuard
 from holdfast.cluster.raft.journal import Journal
@@ -39,6 +40,7 @@ from holdfast.cluster.raft.messages import (
     Append,
     AppendReply,
     Commit,
+    FitnessReport,
     Message,
     PreVote,
     PreVoteReply,
@@ -64,6 +66,7 @@ from holdfast.cluster.raft.snapshot_receiver import IncomingSnapshot, SnapshotRe
 from holdfast.cluster.raft.snapshot_sender import SnapshotSender
 from holdfast.cluster.raft.state_copy import Copier, OnCopied
 from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.cluster.raft.succession import AuditTester, Succession
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.raft.transport import LinksTransport
 from holdfast.cluster.raft.vote_rules import (
@@ -137,17 +140,22 @@ class Raft(Chassis):
         on_content_wanted: Callable[[bytes], None] = lambda _sha256: None,
         on_replaced: Callable[[bool], None] = lambda _keys_replaced: None,
         on_transitions: TransitionListener = lambda _transitions: None,
+        test_audit: AuditTester = lambda _node_ids, _on_tested: None,
     ) -> None:
         self.restores = Restores(on_content_wanted)
         self._sender: SnapshotSender | None = None
         self._on_applied = on_applied
         self._on_transitions = on_transitions
         self.started_s = clock()
-        self._transfer_due_s = float("-inf")
-        self._slow_transfer_due_s = float("-inf")
+        self.succession = Succession(journal, timing, test_audit)
+        self._impairments = ImpairmentHistory(timing)
+        self.fitness = FitnessReport(current=Impairment.SEALED)
+        """This node's impairments, as of the last maintenance."""
         self._group_appended_s = clock()
         self.disk = DiskSpeed(timing)
         self._leader_slow_sync_ms = 0
+        self._awaits_slow_votes = False
+        """Whether a leader with a slow disk has asked this node to campaign, and no leader was elected since."""
         self._is_far = False
         self._members_announced: tuple[tuple[str, ...], tuple[str, ...]] | None = None
         self._appended = False
@@ -178,8 +186,7 @@ class Raft(Chassis):
         self.node_id = node_id
         self.failed: Fatal | None = None
         self.leadership: Leadership | None = None
-        self.eligible = False
-        self.low_on_disk = False
+        self._announced_eligible = False
         self._timing = timing
         self._limits = limits
         self._clock = clock
@@ -334,6 +341,14 @@ class Raft(Chassis):
         if not eligible:
             self._waking.cancel()
 
+    def set_impaired(self, impairment: Impairment, *, is_impaired: bool) -> None:
+        """Set whether this node has an impairment that consensus cannot see itself."""
+        if self._impairments.record(impairment, self._clock(), is_impaired=is_impaired):
+            self._assess_fitness(self._clock())
+            if self.leadership is not None and impairment is Impairment.AUDIT_FAILED:
+                self.leadership.discard_audit_tests()
+            self._request_maintenance()
+
     def confirm_contact(self) -> None:
         """Ask for proofs of contact that are newer than this call. `contact` reports them."""
         self._waking.begin(self._clock())
@@ -420,6 +435,7 @@ class Raft(Chassis):
         maintenance = now_s >= self._maintenance_due_s + (self._timing.rest_s / 2 if self._is_idle else 0.0)
         if maintenance:
             self._maintenance_due_s = now_s + self._timing.tick_s
+            self._assess_fitness(now_s)
         if self.leadership is None and now_s >= self._election_due_s:
             self._on_election_timeout(now_s)
         committed = self.commit
@@ -598,7 +614,8 @@ class Raft(Chassis):
         elif isinstance(message, VoteReply):
             # The vote requests were sent only now, and the other disks may be as slow as this one.
             self._votes_sent_s = now_s
-            self._reset_election_timer(now_s + min(self._outbox.last_sync_s, self._timing.disk_stall_s))
+            sync_s = self._timing.disk_stall_s if self._awaits_slow_votes else self._outbox.last_sync_s
+            self._reset_election_timer(now_s + min(sync_s, self._timing.disk_stall_s))
             self._on_vote_reply(node_id, message)
 
     def _sync_failed(self, error: BaseException) -> None:
@@ -620,10 +637,10 @@ class Raft(Chassis):
         self.election_deadline_s = now_s + self._SyncObj__generateRaftTimeout()
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
-        """Return a randomized election timeout. A node that cannot serve, such as a sealed one, waits longer."""
+        """Return a randomized election timeout. A node with an impairment worse than a slow disk waits longer."""
         spread = self._timing.election_max_s - self._timing.election_min_s
         timeout = self._timing.election_min_s + spread * self._rng.random()
-        return timeout if self.eligible else timeout + self._timing.election_max_s
+        return timeout if self.fitness.current <= Impairment.DISK_SLOW else timeout + self._timing.election_max_s
 
     def _note_step(self, now_s: float) -> None:
         """Record the time of this step of the algorithm, and detect whether the process was paused since the last one.
@@ -639,7 +656,7 @@ class Raft(Chassis):
 
     def _note_leader(self, now_s: float) -> None:
         self.leader_contact_s = now_s
-        self._leader_gone = False
+        self._leader_gone = self._awaits_slow_votes = False
         self._votes_held_until_s = now_s + self._timing.election_min_s
 
     @property
@@ -702,6 +719,7 @@ class Raft(Chassis):
         """Become the leader and append the term's no-op, which reads and membership changes wait for."""
         now_s = self._clock()
         self._campaign.end()
+        self._awaits_slow_votes = False
         self.leadership = Leadership(
             self_id=self.node_id,
             term=self.term,
@@ -900,8 +918,9 @@ class Raft(Chassis):
                 _log.warning("leadership_not_taken_over", from_node=node_id, term=self.term)
                 return
             _log.info("leadership_taken_over", from_node=node_id, term=self.term + 1)
-            if self._leader_slow_sync_ms:  # the slowness may move with the leader's load
-                self._slow_transfer_due_s = now_s + self._timing.slow_transfer_pause_s
+            if self._leader_slow_sync_ms:
+                self._awaits_slow_votes = True
+                self.succession.pause_slow_transfers(now_s)
             self._become_candidate(transfer=True)
 
     # Follower: log replication
@@ -994,11 +1013,14 @@ class Raft(Chassis):
             state=self._state_report(),
             votes_held_ms=int(self._timing.election_min_s * 1000),
             owes=self.log.required_index(self.term),
-            low_on_disk=self.low_on_disk,
+            low_on_disk=self.fitness.current & Impairment.DISK_LOW != 0,
             report=self._successor_report() if message.slow_sync_ms else None,
+            fitness=self.fitness,
         )
 
-    def _successor_report(self) -> SuccessorReport:
+    def _successor_report(self) -> SuccessorReport | None:
+        if self.fitness.current > Impairment.DISK_SLOW:
+            return None  # a slow leader of an earlier release would choose this node, which would hand back
         connected = tuple(filter(self.is_connected, self._other_voters()))
         return SuccessorReport(sync_ms=round(self.disk.sync_s(self._clock()) * 1000), connected=connected)
 
@@ -1124,6 +1146,17 @@ class Raft(Chassis):
     @eligible.setter
     def eligible(self, eligible: bool) -> None:
         self._announced_eligible = eligible
+        self._assess_fitness(self._clock())
+
+    def _assess_fitness(self, now_s: float) -> None:
+        current = self._impairments.current
+        if not self._announced_eligible:
+            current |= Impairment.SEALED
+        if self.restores.wanted:
+            current |= Impairment.RESTORING
+        if self.disk.slow_sync_ms(now_s):
+            current |= Impairment.DISK_SLOW
+        self.fitness = FitnessReport(current=current, recent=self._impairments.recent(now_s))
 
     @property
     def ready(self) -> bool:
@@ -1222,9 +1255,11 @@ class Raft(Chassis):
             self._append_proposals(leadership, now_s)
         if maintenance:
             self.autopilot.step(leadership, now_s)
-            self._hand_over_if_ineligible(leadership, now_s)
             leadership.slow_sync_ms = self.disk.slow_sync_ms(now_s)
-            self._hand_over_if_slow(leadership, now_s)
+            if self.fitness.current:
+                self._transfer_if_unfit(leadership, now_s)
+            else:
+                leadership.discard_audit_tests()
         leadership.drive_transfer(now_s)
         if self._sender is not None and (maintenance or self._sender.active):
             self._sender.step(leadership.progress, now_s)
@@ -1245,6 +1280,8 @@ class Raft(Chassis):
         if removed and self.applied >= self.log.configurations.index:
             _log.info("leader_left_the_cluster", term=self.term)
             leadership.broadcast(now_s)
+            if successors := self.succession.rank(leadership, now_s):
+                leadership.appoint(successors[0])
             self._become_follower(self.term, "")
 
     @property
@@ -1305,26 +1342,16 @@ class Raft(Chassis):
         assert self.leadership is not None, "only a leader appends"
         return self._append_own(self.leadership, Kind.MEMBERSHIP, membership.encode(configuration)).index
 
-    def _hand_over_if_ineligible(self, leadership: Leadership, now_s: float) -> None:
-        if self.eligible or leadership.transferring or now_s < self._transfer_due_s:
+    def _transfer_if_unfit(self, leadership: Leadership, now_s: float) -> None:
+        current = self.fitness.current
+        if leadership.transferring or not (self.ready or self.restores.wanted):
             return
-        if not self.ready and not self.restores.wanted:
+        if self.restores.holds_proposals(self.applied) and not current & CANNOT_SERVE:
             return
-        successor = next((name for name in leadership.successors() if leadership.progress[name].eligible), "")
-        if successor:
-            self._transfer_due_s = now_s + self._timing.transfer_timeout_s + self._timing.transfer_backoff_s
-            _log.info("ineligible_leader_hands_over", target=successor, term=self.term)
-            leadership.begin_transfer(successor, now_s)
-
-    def _hand_over_if_slow(self, leadership: Leadership, now_s: float) -> None:
-        if not self.disk.stays_slow(now_s) or now_s < self._slow_transfer_due_s:
-            return
-        if not self.ready or leadership.transferring or self.restores.holds_proposals(self.applied):
-            return
-        if successor := leadership.find_faster_successor(now_s):
-            self._slow_transfer_due_s = now_s + self._timing.slow_transfer_pause_s
-            _log.warning("slow_disk_leader_hands_over", target=successor, sync_ms=leadership.slow_sync_ms)
-            leadership.begin_transfer(successor, now_s)
+        lasting = (current & CANNOT_SERVE) | self._impairments.lasting(now_s)
+        if self.disk.stays_slow(now_s):
+            lasting |= Impairment.DISK_SLOW
+        self.succession.step(leadership, now_s, current=current, lasting=lasting)
 
     # Leader: message handlers
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Member, PeerProgress
+from holdfast.cluster.raft.fitness import list_impairments
 from holdfast.cluster.raft.raft import Raft
 
 
@@ -42,6 +43,7 @@ def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
 def _peer(machine: Raft, member: Member, now_s: float) -> PeerProgress:
     own = member.node_id == machine.node_id
     progress = None if machine.leadership is None else machine.leadership.progress.get(member.node_id)
+    impairments = machine.fitness.current if own else 0 if progress is None else progress.impairments
     if own:
         match, contact_s, eligible = machine.log.synced, now_s, machine.eligible
     elif progress is not None:
@@ -56,4 +58,5 @@ def _peer(machine: Raft, member: Member, now_s: float) -> PeerProgress:
         connected=own or machine.is_connected(member.node_id),
         last_contact_ms=max(0, int((now_s - contact_s) * 1000)),
         eligible=eligible,
+        impairments=list_impairments(impairments),
     )

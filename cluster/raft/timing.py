@@ -38,6 +38,12 @@ class Timing:
         leader that is only short of CPU stays leader; reads do not depend on it.
     transfer_timeout_s: how long a leader pauses proposals for a leadership transfer before aborting it.
     transfer_backoff_s: how long an ineligible leader accepts proposals between two transfer attempts.
+    transfer_retry_s: the pause between the transfer attempts of any other impaired leader, and between its tests of the
+        members' audit devices.
+    impairment_s: how long a leader is impaired before it transfers leadership. Disks of equal size fill up within the
+        same second, so the other members may be about to report the same.
+    recovery_hold_s, recovery_hold_s_max: for how long an impairment that has ended still counts against a successor:
+        after its first episode, and at most after relapses.
     leader_lease: whether a leader serves reads under its lease; otherwise every read needs a quorum round (ReadIndex).
     disk_stall_s: a leader whose sync takes longer steps down, because it cannot acknowledge writes.
     slow_sync_s: a disk whose syncs usually take this long is slow.
@@ -70,6 +76,10 @@ class Timing:
     step_down_s: float = 1.0
     transfer_timeout_s: float = 0.6
     transfer_backoff_s: float = 0.5
+    transfer_retry_s: float = 10.0
+    impairment_s: float = 1.0
+    recovery_hold_s: float = 10.0
+    recovery_hold_s_max: float = 160.0
     leader_lease: bool = True
     disk_stall_s: float = 2.0
     slow_sync_s: float = 0.1

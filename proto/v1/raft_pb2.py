@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1choldfast/proto/v1/raft.proto\x12\x0bholdfast.v1\"\xb7\x01\n\x04Peer\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x17\n\x0f\x63luster_address\x18\x02 \x01(\t\x12\x13\n\x0b\x61pi_address\x18\x03 \x01(\t\x12\x0e\n\x06leader\x18\x04 \x01(\x08\x12\r\n\x05voter\x18\x05 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x06 \x01(\x04\x12\x11\n\tconnected\x18\x07 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x08 \x01(\x04\x12\x10\n\x08\x65ligible\x18\t \x01(\x08\"=\n\x0bJoinRequest\x12\x1f\n\x04peer\x18\x01 \x01(\x0b\x32\x11.holdfast.v1.Peer\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x1d\n\x0cJoinResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"\x12\n\x10ListPeersRequest\"\x7f\n\x11ListPeersResponse\x12 \n\x05peers\x18\x01 \x03(\x0b\x32\x11.holdfast.v1.Peer\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x04 \x01(\x04\x12\x15\n\rapplied_index\x18\x05 \x01(\x04\"3\n\x11RemovePeerRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"#\n\x12RemovePeerResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x32\xe5\x01\n\x0bRaftService\x12;\n\x04Join\x12\x18.holdfast.v1.JoinRequest\x1a\x19.holdfast.v1.JoinResponse\x12J\n\tListPeers\x12\x1d.holdfast.v1.ListPeersRequest\x1a\x1e.holdfast.v1.ListPeersResponse\x12M\n\nRemovePeer\x12\x1e.holdfast.v1.RemovePeerRequest\x1a\x1f.holdfast.v1.RemovePeerResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1choldfast/proto/v1/raft.proto\x12\x0bholdfast.v1\"\xec\x01\n\x04Peer\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x17\n\x0f\x63luster_address\x18\x02 \x01(\t\x12\x13\n\x0b\x61pi_address\x18\x03 \x01(\t\x12\x0e\n\x06leader\x18\x04 \x01(\x08\x12\r\n\x05voter\x18\x05 \x01(\x08\x12\x13\n\x0bmatch_index\x18\x06 \x01(\x04\x12\x11\n\tconnected\x18\x07 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x08 \x01(\x04\x12\x10\n\x08\x65ligible\x18\t \x01(\x08\x12\x13\n\x06sealed\x18\n \x01(\x08H\x00\x88\x01\x01\x12\x13\n\x0bimpairments\x18\x0b \x03(\tB\t\n\x07_sealed\"=\n\x0bJoinRequest\x12\x1f\n\x04peer\x18\x01 \x01(\x0b\x32\x11.holdfast.v1.Peer\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x1d\n\x0cJoinResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"\x12\n\x10ListPeersRequest\"\x7f\n\x11ListPeersResponse\x12 \n\x05peers\x18\x01 \x03(\x0b\x32\x11.holdfast.v1.Peer\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x04 \x01(\x04\x12\x15\n\rapplied_index\x18\x05 \x01(\x04\"3\n\x11RemovePeerRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"#\n\x12RemovePeerResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x32\xe5\x01\n\x0bRaftService\x12;\n\x04Join\x12\x18.holdfast.v1.JoinRequest\x1a\x19.holdfast.v1.JoinResponse\x12J\n\tListPeers\x12\x1d.holdfast.v1.ListPeersRequest\x1a\x1e.holdfast.v1.ListPeersResponse\x12M\n\nRemovePeer\x12\x1e.holdfast.v1.RemovePeerRequest\x1a\x1f.holdfast.v1.RemovePeerResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,19 +23,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z&holdfast.example/client/gen/holdfastv1'
   _globals['_PEER']._serialized_start=46
-  _globals['_PEER']._serialized_end=229
-  _globals['_JOINREQUEST']._serialized_start=231
-  _globals['_JOINREQUEST']._serialized_end=292
-  _globals['_JOINRESPONSE']._serialized_start=294
-  _globals['_JOINRESPONSE']._serialized_end=323
-  _globals['_LISTPEERSREQUEST']._serialized_start=325
-  _globals['_LISTPEERSREQUEST']._serialized_end=343
-  _globals['_LISTPEERSRESPONSE']._serialized_start=345
-  _globals['_LISTPEERSRESPONSE']._serialized_end=472
-  _globals['_REMOVEPEERREQUEST']._serialized_start=474
-  _globals['_REMOVEPEERREQUEST']._serialized_end=525
-  _globals['_REMOVEPEERRESPONSE']._serialized_start=527
-  _globals['_REMOVEPEERRESPONSE']._serialized_end=562
-  _globals['_RAFTSERVICE']._serialized_start=565
-  _globals['_RAFTSERVICE']._serialized_end=794
+  _globals['_PEER']._serialized_end=282
+  _globals['_JOINREQUEST']._serialized_start=284
+  _globals['_JOINREQUEST']._serialized_end=345
+  _globals['_JOINRESPONSE']._serialized_start=347
+  _globals['_JOINRESPONSE']._serialized_end=376
+  _globals['_LISTPEERSREQUEST']._serialized_start=378
+  _globals['_LISTPEERSREQUEST']._serialized_end=396
+  _globals['_LISTPEERSRESPONSE']._serialized_start=398
+  _globals['_LISTPEERSRESPONSE']._serialized_end=525
+  _globals['_REMOVEPEERREQUEST']._serialized_start=527
+  _globals['_REMOVEPEERREQUEST']._serialized_end=578
+  _globals['_REMOVEPEERRESPONSE']._serialized_start=580
+  _globals['_REMOVEPEERRESPONSE']._serialized_end=615
+  _globals['_RAFTSERVICE']._serialized_start=618
+  _globals['_RAFTSERVICE']._serialized_end=847
 # @@protoc_insertion_point(module_scope)

@@ -31,6 +31,8 @@ class Peer(_message.Message):
     CONNECTED_FIELD_NUMBER: _builtins.int
     LAST_CONTACT_MS_FIELD_NUMBER: _builtins.int
     ELIGIBLE_FIELD_NUMBER: _builtins.int
+    SEALED_FIELD_NUMBER: _builtins.int
+    IMPAIRMENTS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     cluster_address: _builtins.str
     """The peer-to-peer port, host:port."""
@@ -44,7 +46,15 @@ class Peer(_message.Message):
     last_contact_ms: _builtins.int
     """Milliseconds since the leader last heard from the peer."""
     eligible: _builtins.bool
-    """True when the peer is unsealed, so that it can serve as the active node."""
+    """True when the peer is unsealed and its clock is not wrong."""
+    sealed: _builtins.bool
+    """Absent if the leader does not know."""
+    @_builtins.property
+    def impairments(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Why the peer should not lead, the worst first: sealed, restoring, ineligible, audit_failed, disk_low,
+        clock_skewed or disk_slow.
+        """
+
     def __init__(
         self,
         *,
@@ -57,12 +67,16 @@ class Peer(_message.Message):
         connected: _builtins.bool = ...,
         last_contact_ms: _builtins.int = ...,
         eligible: _builtins.bool = ...,
+        sealed: _builtins.bool | None = ...,
+        impairments: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_sealed", b"_sealed", "sealed", b"sealed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_address", b"api_address", "cluster_address", b"cluster_address", "connected", b"connected", "eligible", b"eligible", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "match_index", b"match_index", "node_id", b"node_id", "voter", b"voter"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_sealed", b"_sealed", "api_address", b"api_address", "cluster_address", b"cluster_address", "connected", b"connected", "eligible", b"eligible", "impairments", b"impairments", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "match_index", b"match_index", "node_id", b"node_id", "sealed", b"sealed", "voter", b"voter"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__sealed: _TypeAlias = _typing.Literal["sealed"]  # noqa: Y015
+    _WhichOneofArgType__sealed: _TypeAlias = _typing.Literal["_sealed", b"_sealed"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__sealed) -> _WhichOneofReturnType__sealed | None: ...
 
 Global___Peer: _TypeAlias = Peer  # noqa: Y015
 

@@ -32,6 +32,7 @@ def build_audit(base: BaseParts, consensus: ConsensusParts, host: Host) -> Audit
         calls=base.network,
         settings=device_settings(config.audit, config.node_id, base.own_paths, config.data_dir),
     )
+    consensus.raft.test_audit = auditing.fitness.test_members
     disk = host.watch_disk(config, base.stores, auditing, consensus.instrumented)
     base.metrics.watch_disk(lambda: disk.available_bytes)
     return AuditParts(auditing=auditing, disk=disk)

@@ -19,9 +19,9 @@ from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError
+from holdfast.server.audit.fitness import AuditFitness
 from holdfast.server.audit.search import SearchPeers
 from holdfast.server.audit.settings import DeviceSettings
-from holdfast.server.audit.step_down import StepDown
 from holdfast.server.members.forwarding import call_member
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
@@ -63,7 +63,7 @@ class Auditing:
             node_id=node_id,
             runtime=runtime,
             on_failure=self._device_failed,
-            on_outage=self._outage,
+            on_outage=lambda: self.fitness.record_outage(),
             test_on_peers=self._test_on_peers,
         )
         self._local_search = NodeSearch(
@@ -80,13 +80,12 @@ class Auditing:
         self._consensus = consensus
         self._barrier = barrier
         self._runtime = runtime
-        self._step_down = StepDown(
+        self.fitness = AuditFitness(
             devices=self.devices,
             consensus=consensus,
             barrier=barrier,
             runtime=runtime,
             calls=calls,
-            other_members=self._other_members,
         )
         self._first_entry: asyncio.Task[None] | None = None
         self._tasks = BackgroundTasks()
@@ -125,6 +124,7 @@ class Auditing:
 
     async def stop(self) -> None:
         """Wait for pending audit events, then close the audit devices. A device that hangs is left open."""
+        await self.fitness.stop()
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 while self._tasks:
@@ -166,8 +166,3 @@ class Auditing:
         with suppress(HoldfastError):  # if the node was sealed meanwhile, use the devices that are still open
             await self.devices.current(Transaction(self._consensus, self._barrier()))
         await self.devices.event(name, data)
-
-    def _outage(self) -> None:
-        """Step down in the background, because no device accepted an entry."""
-        if self._step_down.claim_attempt():
-            self._tasks.spawn(self._step_down.run())

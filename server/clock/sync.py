@@ -15,6 +15,7 @@ from holdfast.cluster.beat import until_beat_s
 from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.proto.errors import HoldfastError, NotLeader, Unavailable, Unimplemented
 from holdfast.server.clock.agreement import AGREEMENT_S, Agreement, ClockAgreement
@@ -97,8 +98,8 @@ class ClockSync(Collector):
         self._has_old_leader = False
         """Whether the leader's release neither compares the clocks nor holds purges."""
         self._disagreements = 0
-        self._is_unsealed = False
-        self._is_leader_unsealed = False
+        self.is_unsealed = False
+        """For followers of release 0.7.0, which let a sealed leader choose them despite a wrong clock."""
         self._warned = False
         self._own_ttls_s: tuple[int, int] | None = None
         self._set_ttls: Callable[[tuple[int, int]], None] = lambda _ttls_s: None
@@ -162,17 +163,6 @@ class ClockSync(Collector):
             await self._hold.save()
         return EVERY_S
 
-    def set_unsealed(self, *, eligible: bool) -> None:
-        """Receive the seal's `Consensus.set_eligible`, and pass it on unless this node's clock is wrong."""
-        self._is_unsealed = eligible
-        self._update_eligibility()
-
-    def _update_eligibility(self) -> None:
-        # A sealed leader hands over only to an eligible node, and this one may be the only one that can serve.
-        is_needed = self._leader_id != self._node_id and not self._is_leader_unsealed
-        is_wrong = self._disagreements >= DISAGREEMENTS_MIN
-        self._consensus.set_eligible(eligible=self._is_unsealed and (is_needed or not is_wrong))
-
     def skew_ms(self, node_id: str) -> int | None:
         """Return how far a node's clock is ahead of the cluster's time, or None if that is unknown here.
 
@@ -211,7 +201,7 @@ class ClockSync(Collector):
             self._judge_own_clock(leader_id)
         elif leader_id:
             pause_s = await self._read(leader_id)
-        self._update_eligibility()
+        self._consensus.set_impaired(Impairment.CLOCK_SKEWED, is_impaired=self._disagreements >= DISAGREEMENTS_MIN)
         return pause_s
 
     def _decide(self) -> None:
@@ -264,14 +254,10 @@ class ClockSync(Collector):
         """Continue with the previous time, if there is one. Return the pause before the next reading."""
         if self._measured:
             self._mark_checked(leader_id)
-        if self._measured == leader_id:
-            return EVERY_S
-        self._is_leader_unsealed = False
-        return RETRY_S
+        return EVERY_S if self._measured == leader_id else RETRY_S
 
     def _adopt_state(self, leader: _Leader | None) -> None:
         self._has_old_leader = leader is None
-        self._is_leader_unsealed = leader is not None and leader.is_unsealed
         self.agreement = Agreement.PENDING if leader is None else leader.agreement
         if leader is not None:
             self._hold.adopt(leader.hold)
@@ -302,7 +288,6 @@ class ClockSync(Collector):
             self._adopt_ttls(None)
             self.round_trip_ms = 0
             self._has_old_leader = False
-            self._is_leader_unsealed = True  # assumed of its successor, until the first reading
             self._decide()
 
     def _judge_own_clock(self, leader_id: str) -> None:
@@ -336,7 +321,7 @@ class ClockSync(Collector):
             has_time=self.has_time(),
             agreement=self.agreement,
             hold=self._hold.check() if self.has_time() else None,
-            is_unsealed=self._is_unsealed,
+            is_unsealed=self.is_unsealed,
         )
         self._served_offsets_s[caller] = time_s - leader.monotonic_s
         return msgspec.msgpack.encode(_Reading(time_s, self._own_ttls_s, leader))

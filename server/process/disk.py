@@ -17,9 +17,9 @@ from pathlib import Path
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.common.path_threads import call_for_path, run_for_path
-from holdfast.proto.errors import HoldfastError, NoSpace
-from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
+from holdfast.proto.errors import NoSpace
 from holdfast.server.process.setup import DataFolder
 
 BACK = 1.1
@@ -97,7 +97,6 @@ class DiskWatch:
         self._reserve_bytes = reserve_bytes
         self._folders = folders
         self._consensus = consensus
-        self._handed_over = False
         self._room = DiskRoom(node_id)
 
     @property
@@ -106,9 +105,7 @@ class DiskWatch:
         return self._room.available_bytes
 
     async def step(self) -> float:
-        """Check the local disks and, on the leader, the members' reports. Raises StorageFailed if the data folder is
-        gone.
-        """
+        """Check the local disks, and report them to consensus. Raises StorageFailed if the data folder is gone."""
         measure = partial(self._measure, list(self._folders()))
         available_bytes, reserve_bytes, folder = await run_for_path(("data directory", self._data.path), measure)
         changed = self._room.update(available_bytes, reserve_bytes)
@@ -120,11 +117,7 @@ class DiskWatch:
                 free_bytes=available_bytes + reserve_bytes,
                 reserve_bytes=reserve_bytes,
             )
-        self._consensus.set_low_on_disk(low=low)
-        if self._consensus.leads():
-            await self._lead(still_low=low and not changed)
-        else:
-            self._room.low_members, self._handed_over = frozenset(), False
+        self._consensus.set_impaired(Impairment.DISK_LOW, is_impaired=low)
         return LOOK_S if low or available_bytes >= reserve_bytes else LOOK_NEAR_S
 
     def check_here(self) -> None:
@@ -152,27 +145,3 @@ class DiskWatch:
                 reserve = min(RESERVE_BYTES, int(disk.f_blocks * disk.f_frsize * RESERVE_SHARE))
             measurements.append((disk.f_bavail * disk.f_frsize - reserve, reserve, folder))
         return min(measurements)
-
-    async def _lead(self, *, still_low: bool) -> None:
-        """Record which members are low on space and, if this leader is low, transfer leadership to one that is not.
-
-        still_low: whether the previous check also found this node low. The transfer waits for that, because disks of
-            equal size fill up within the same second, so the other members may be about to report low space too.
-        """
-        self._room.low_members = self._consensus.low_on_disk()
-        if not self._room.low:
-            self._handed_over = False
-        elif still_low and not self._handed_over:  # once: each attempt holds up proposals
-            self._handed_over = True
-            status = self._consensus.status()
-            unsealed = [peer.member.node_id for peer in status.peers if peer.eligible and peer.member.voter]
-            await self._hand_over([name for name in unsealed if name not in {status.node_id, *self._room.low_members}])
-
-    async def _hand_over(self, successors: list[str]) -> None:
-        for successor in successors:
-            try:
-                await self._consensus.transfer_leadership(successor, timeout_s=TRANSFER_TIMEOUT_S)
-            except HoldfastError:
-                continue
-            log.warning("leader_without_room", handed_leadership_to=successor)
-            return

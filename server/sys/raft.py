@@ -10,6 +10,7 @@ import msgspec
 from holdfast.cluster.peer.dialer import DialFailed
 from holdfast.cluster.raft.autopilot import AutopilotConfig, ServerState
 from holdfast.cluster.raft.consensus import Consensus, Member, PeerProgress
+from holdfast.cluster.raft.fitness import CANNOT_SERVE, Impairment
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Duration, Integer, Operation, PathSpec, Response, Text
@@ -266,6 +267,7 @@ class RaftPaths:
 
 
 def _peer(progress: PeerProgress) -> dict[str, Any]:
+    is_seal_known = progress.connected and (progress.eligible or bool(CANNOT_SERVE & sum(progress.impairments)))
     return {
         "node_id": progress.member.node_id,
         "address": progress.member.cluster_address,
@@ -276,7 +278,9 @@ def _peer(progress: PeerProgress) -> dict[str, Any]:
         "match_index": progress.match_index,
         "connected": progress.connected,
         "last_contact_ms": max(progress.last_contact_ms, 0),
-        "eligible": progress.eligible,
+        "eligible": progress.eligible and Impairment.CLOCK_SKEWED not in progress.impairments,
+        "sealed": Impairment.SEALED in progress.impairments if is_seal_known else None,
+        "impairments": [impairment.name.lower() for impairment in progress.impairments],
     }
 
 

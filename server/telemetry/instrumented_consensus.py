@@ -14,6 +14,7 @@ from holdfast.cluster.raft.consensus import (
     Outcome,
     RoleListener,
 )
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.clock.sync import ClockSync
@@ -24,7 +25,7 @@ from holdfast.storage.batch import Batch, Record
 class InstrumentedConsensus(Consensus):
     """Delegates to `inner`, counts proposals by outcome, and times proposals and read barriers.
 
-    clocks: delays reads and the leader's work until the cluster's time is known, and restricts eligibility.
+    clocks: delays reads and the leader's work until the cluster's time is known.
     """
 
     def __init__(
@@ -140,13 +141,12 @@ class InstrumentedConsensus(Consensus):
         return self._inner.status()
 
     def set_eligible(self, *, eligible: bool) -> None:
-        if self._clocks is None:
-            self._inner.set_eligible(eligible=eligible)
-        else:
-            self._clocks.set_unsealed(eligible=eligible)
+        self._inner.set_eligible(eligible=eligible)
+        if self._clocks is not None:
+            self._clocks.is_unsealed = eligible
 
-    def set_low_on_disk(self, *, low: bool) -> None:
-        self._inner.set_low_on_disk(low=low)
+    def set_impaired(self, impairment: Impairment, *, is_impaired: bool) -> None:
+        self._inner.set_impaired(impairment, is_impaired=is_impaired)
 
     def low_on_disk(self) -> frozenset[str]:
         return self._inner.low_on_disk()

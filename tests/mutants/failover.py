@@ -59,8 +59,8 @@ MUTANTS = (
         "leadership_moves_to_a_node_that_cannot_audit",
         "the leader changes faster than the key holders can generate an operation token",
         Edit(
-            "server/audit/step_down.py",
-            "StepDown._serve_can_audit",
+            "server/audit/fitness.py",
+            "AuditFitness._serve_can_audit",
             "b'yes' if await self._devices.can_record(txn) else b''",
             "b'yes'",
         ),

@@ -27,7 +27,7 @@ MUTANTS = (
             "if self.low: ...",
             "if self.low and self.available_bytes > 0: ...",
         ),
-        (_DISK + "leader_with_full_disk_transfers_leadership",),
+        (_DISK + "leader_with_full_disk_rejects_writes_and_reports_it",),
     ),
     Mutant(
         "leader_looks_at_its_own_disk_only",

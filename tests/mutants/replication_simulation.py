@@ -46,7 +46,12 @@ EXPECTED_VIOLATIONS = {
         "replaced_state_counts_as_later": ("return", "revived", "lost"),
     },
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
-    "stalls": {"majority_contact_needs_a_leader": ("recovery",)},
+    "stalls": {
+        "majority_contact_needs_a_leader": ("recovery",),
+        "long_pause_always_seals": ("recovery",),
+        "waking_serves_before_it_has_caught_up": ("staleness",),
+    },
+    "handovers": {"handovers_choose_separately": ("handover",)},
     "credentials": {
         "revocation_loses_its_connection": ("obligation",),
         "revocation_is_left_to_the_background": ("revoked",),

@@ -2,12 +2,19 @@
 
 from mutants.clocks import NEVER_HOLD, TRUST_OWN_CLOCK
 from mutants.edit import Edit
+from mutants.succession import ANY_VOTER_IS_FITTER, RANK_IGNORES_FITNESS
 
 _TRANSITIONS = "cluster/replication/transitions.py"
 
 REVERTED_FIXES: dict[str, tuple[Edit, ...]] = {
     # The leader's fast clock purges protected objects, tidies the CRL and prunes the backups.
     "one_clock_destroys": (TRUST_OWN_CLOCK, NEVER_HOLD),
+    # Each impaired leader chooses the first eligible voter, so two of them exchange the leadership.
+    "handovers_choose_separately": (RANK_IGNORES_FITNESS, ANY_VOTER_IS_FITTER),
+    # A stall that blocks the whole process seals every node.
+    "long_pause_always_seals": (
+        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "now_s + self.grace_s", "now_s"),
+    ),
     # A fenced primary accepts no login, so nobody without a token can lift the fence.
     "fence_needs_a_token": (
         Edit(

@@ -5,6 +5,8 @@ from mutants.mutant import Mutant
 
 _PROPERTIES = "tests/property/cluster/seal/test_seal_quorum_watch_properties.py::test_"
 _GUARD = "tests/unit/cluster/seal/test_seal_quorum_guard.py::test_"
+_WAKING = "tests/unit/cluster/raft/test_raft_waking.py::test_"
+_STALLS = "tests/simulation/test_stall_simulation.py::test_"
 _ENROLMENT = "tests/unit/server/seal/test_provider_enrolment.py::test_"
 _KEY_MANAGER = "tests/unit/cluster/seal/test_seal_key_manager.py::test_"
 
@@ -43,8 +45,8 @@ MUTANTS = (
         Edit(
             "cluster/seal/quorum_guard.py",
             "QuorumWatch.observe",
-            "if lost: ...\nreturn WatchResult.HOLD",
-            "if lost and gap_s < 0: ...\nreturn WatchResult.HOLD",
+            "WatchResult.LOST if lost else WatchResult.HOLD",
+            "WatchResult.HOLD",
         ),
         (
             _GUARD + "quorum_loss_past_grace_period_seals_once_with_reason",
@@ -54,9 +56,9 @@ MUTANTS = (
     Mutant(
         "watch_ignores_a_pause",
         "a node that was suspended serves once more on messages of long ago",
-        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "gap_s > self.grace_s", "gap_s < 0"),
+        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "self._armed and slept", "False"),
         (
-            _GUARD + "first_request_after_long_suspension_finds_node_sealed",
+            _GUARD + "node_serves_after_a_pause_once_answered_and_current",
             _PROPERTIES + "message_buffered_during_pause_does_not_prevent_seal",
         ),
     ),
@@ -83,7 +85,7 @@ MUTANTS = (
             "self.check()\nreturn self._seal.barrier",
             "return self._seal.barrier",
         ),
-        (_GUARD + "first_request_after_long_suspension_finds_node_sealed",),
+        (_GUARD + "first_request_after_the_time_for_an_answer_finds_node_sealed",),
     ),
     Mutant(
         "the_timer_does_not_ask_the_watch",
@@ -91,9 +93,63 @@ MUTANTS = (
         Edit(
             "cluster/seal/quorum_guard.py",
             "QuorumGuard._on_timer",
-            "self._timer = self._call_later(self._interval_s, self._on_timer)\nself.check()",
-            "self._timer = self._call_later(self._interval_s, self._on_timer)",
+            "self.check()",
+            "pass",
         ),
         (_GUARD + "the_timer_seals_without_any_request",),
+    ),
+    Mutant(
+        "waking_needs_no_answer",
+        "heartbeats that waited in a socket keep a stolen node unsealed",
+        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "not is_answered", "not fresh"),
+        (_PROPERTIES + "message_buffered_during_pause_does_not_prevent_seal",),
+    ),
+    Mutant(
+        "waking_is_extended_by_another_pause",
+        "whoever pauses a stolen node repeatedly keeps its keys in memory",
+        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "self.answer_by_s is None", "True"),
+        (_GUARD + "repeated_pauses_do_not_extend_the_time_for_an_answer",),
+    ),
+    Mutant(
+        "waking_serves_before_it_has_caught_up",
+        "a token that was revoked during a pause reads secrets after it",
+        Edit("cluster/seal/quorum_guard.py", "QuorumGuard.check", "contact.is_current", "True"),
+        (_GUARD + "node_serves_after_a_pause_once_answered_and_current",),
+    ),
+    Mutant(
+        "waking_ends_with_any_change_of_the_seal",
+        "a key rotation that a waking node applies lets it keep its keys without an answer",
+        Edit("cluster/seal/quorum_guard.py", "QuorumGuard._changed", "status.sealed == self._was_sealed", "False"),
+        (_GUARD + "notification_of_an_unsealed_node_does_not_end_its_waking",),
+    ),
+    Mutant(
+        "waking_accepts_an_earlier_challenge",
+        "an answer that waited in a socket keeps a removed node unsealed",
+        Edit("cluster/raft/waking.py", "Waking.begin", "self._began_s = now_s", "self._began_s = 0.0"),
+        (_WAKING + "only_a_challenge_sent_after_the_pause_counts",),
+    ),
+    Mutant(
+        "waking_needs_no_leader",
+        "a node serves its state from before a pause",
+        Edit("cluster/raft/waking.py", "Waking.begin", "self.is_current = False", "pass"),
+        (_WAKING + "node_is_current_once_it_has_applied_a_newly_confirmed_index",),
+    ),
+    Mutant(
+        "waking_node_runs_node_operations",
+        "a node that may have been removed forwards an operator's requests",
+        Edit("core/pipeline/node_operations.py", "NodeOperations.handle", "not is_status_or_seal", "False"),
+        (_STALLS + "waking_node_serves_only_its_status_and_the_seal",),
+    ),
+    Mutant(
+        "waking_node_relays_writes_of_workers",
+        "the workers of a node that may have been removed serve writes",
+        Edit("server/workers/service.py", "WorkerService._submit", "self._parts.check_awake()", "pass"),
+        (_STALLS + "waking_node_serves_only_its_status_and_the_seal",),
+    ),
+    Mutant(
+        "waking_node_hands_over_the_root_key",
+        "a node that may have been removed unseals others",
+        Edit("server/seal/sealing.py", "Sealing.__init__", "self._guard.check_awake", "self._guard.check"),
+        (_STALLS + "waking_node_serves_only_its_status_and_the_seal",),
     ),
 )

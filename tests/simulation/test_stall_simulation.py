@@ -17,10 +17,12 @@ from support.virtual.stall_simulation import (
     GRACE_S,
     Fault,
     StallWorld,
+    block_writes,
     inject,
     run_scenario,
     stall_disks,
     stalled_disks,
+    wake_isolated,
 )
 
 from holdfast.core.audit.reads import BatchAudit
@@ -47,11 +49,52 @@ def stale_read(world: StallWorld) -> Request:
     return Request(operation=Operation.READ, path=path, token=world.token, consistency=Consistency.STALE, timeout_s=60)
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", [fault for fault in FAULTS if fault not in (block_writes, wake_isolated)])
 def test_cluster_recovers_from_fault_on_one_node_a_majority_and_all(fault: Fault) -> None:
     async def scenario(world: StallWorld) -> None:
         for extent in EXTENTS:
             await inject(world, fault, extent)
+
+    check(scenario)
+
+
+@pytest.mark.parametrize(("fault", "extent"), [(block_writes, "all"), (wake_isolated, "one")])
+def test_woken_node_keeps_its_keys_only_if_a_majority_answers(fault: Fault, extent: str) -> None:
+    check(lambda world: inject(world, fault, extent))
+
+
+def test_waking_node_serves_only_its_status_and_the_seal() -> None:
+    """The node follows a leader and has caught up, but no challenge is answered."""
+
+    async def scenario(world: StallWorld) -> None:
+        node, other = (each for each in world.clusters if not each.running_node().consensus.raft.leads())
+        worker = await SimulatedWorker.start(node, random.Random(0))
+        node.before_crash = worker.kill
+        parts = node.running_node()
+        parts.consensus.raft._machine.majority.challenge = lambda *_: None
+        await other.request("update", "sys/seal", token=world.token)
+        async with parts.requests.watches.open([stale_read(world)], heartbeat_s=5) as watch:
+            with world.pausable():
+                await world.pause(node, GRACE_S + 1)
+            await asyncio.sleep(7)
+            assert watch.ended
+        assert parts.consensus.raft.contact().is_current
+        write = Request(operation=Operation.UPDATE, path="secret/data/x", data={"data": {}}, token=world.token)
+        for core in (parts.requests.core, worker._core):
+            for request in (stale_read(world), write):
+                with pytest.raises(NoLeader, match="was paused"):
+                    await core.handle(request)
+        for path in ("sys/storage/raft/configuration", "sys/host-info", "sys/metrics"):
+            with pytest.raises(NoLeader, match="was paused"):
+                await node.request("read", path, token=world.token)
+        await node.run(parts.keys.sealing.unseal_members())
+        assert not other.unsealed
+        status = (await node.request("read", "sys/seal-status")).data
+        assert (status["sealed"], status["ready"]) == (False, False)
+        assert "was paused" in status["next_step"]
+        assert 0 < status["seal_in_ms"] <= (GRACE_S - 7) * 1000
+        await node.request("update", "sys/seal", token=world.token)
+        assert not node.unsealed
 
     check(scenario)
 

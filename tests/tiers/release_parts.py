@@ -64,9 +64,14 @@ GENERATED = {
         {"SEEDS": 1000},
     ),
     "simulate-stalls": GeneratedTest(
-        "simulate disk stalls, CPU starvation and clock steps, which must need no operator",
+        "simulate disk stalls, pauses, CPU starvation and clock steps, which must need no operator",
         f"{_SIMULATE_REPLICATION} --scenario stalls $SEEDS",
         {"SEEDS": 200},
+    ),
+    "simulate-handovers": GeneratedTest(
+        "simulate every pair of impairments on two of three nodes, also with the last release",
+        f"{_SIMULATE_REPLICATION} --scenario handovers $SEEDS",
+        {"SEEDS": 570},
     ),
     "simulate-mistakes": GeneratedTest(
         "simulate an operator who sends any command at any time",

@@ -179,6 +179,8 @@ def _value(membership: PeerList) -> dict[str, object]:
             "voter": peer.voter,
             "connected": peer.connected,
             "eligible": peer.eligible,
+            "sealed": peer.sealed,
+            "impairments": list(peer.impairments),
             "match_index": peer.match_index,
             "last_contact_ms": peer.last_contact_ms,
         }
@@ -192,6 +194,17 @@ def _value(membership: PeerList) -> dict[str, object]:
     return {"data": {"config": {"index": membership.index, "servers": servers}, **facts}}
 
 
+_IMPAIRMENTS = {
+    "sealed": "it is sealed",
+    "restoring": "it waits for the snapshot of a restore",
+    "ineligible": "it is sealed or its clock is wrong",
+    "audit_failed": "its audit devices fail",
+    "disk_low": "its free disk space is below the reserve",
+    "clock_skewed": "its clock is wrong",
+    "disk_slow": "its disk is slow",
+}
+
+
 def _text(membership: PeerList) -> str:
     headings = ["Node", "Cluster Address", "API Address", "State", "Voter", "Unsealed", "Behind", "Last Contact"]
     unreached = [
@@ -199,15 +212,22 @@ def _text(membership: PeerList) -> str:
         for peer in membership.peers
         if not (peer.leader or peer.connected or peer.match_index)
     ]
-    return "\n".join([table(headings, [_row(peer, membership) for peer in membership.peers]), *filter(None, unreached)])
+    impaired = [
+        f"{peer.node_id} should not lead: {'; '.join(_IMPAIRMENTS.get(name, name) for name in peer.impairments)}."
+        for peer in membership.peers
+        if peer.impairments and peer.impairments != ("sealed",) and (peer.leader or peer.connected)
+    ]
+    rows = [_row(peer, membership) for peer in membership.peers]
+    return "\n".join([table(headings, rows), *filter(None, unreached), *impaired])
 
 
 def _row(peer: Peer, membership: PeerList) -> list[object]:
     state = "leader" if peer.leader else "follower" if peer.connected else "unreachable"
     contact = "-" if peer.leader else f"{peer.last_contact_ms / 1000:.1f}s ago"
     behind = max(0, membership.commit_index - peer.match_index)
-    eligible = peer.eligible if peer.leader or peer.connected else "unknown"
-    return [peer.node_id, peer.cluster_address, peer.api_address, state, peer.voter, eligible, behind, contact]
+    is_unsealed = peer.eligible if peer.sealed is None else not peer.sealed
+    unsealed = is_unsealed if peer.leader or peer.connected else "unknown"
+    return [peer.node_id, peer.cluster_address, peer.api_address, state, peer.voter, unsealed, behind, contact]
 
 
 def _replica_text(state: ReplicaState) -> str:

@@ -35,6 +35,9 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "cluster.raft.consensus:PeerProgress",
+    "cluster.raft.messages:AppendReply",
+    "cluster.raft.messages:FitnessReport",
     "server.clock.purge_hold:Hold",
     "server.clock.purge_hold:Step",
     "server.seal.provider_enrolment:MemberReport",

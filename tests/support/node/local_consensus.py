@@ -33,6 +33,7 @@ from holdfast.cluster.raft.consensus import (
     Transition,
     TransitionListener,
 )
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
@@ -337,8 +338,9 @@ class LocalConsensus:
     def set_eligible(self, *, eligible: bool) -> None:
         self.eligible = eligible
 
-    def set_low_on_disk(self, *, low: bool) -> None:
-        self.says_low_on_room = low
+    def set_impaired(self, impairment: Impairment, *, is_impaired: bool) -> None:
+        if impairment is Impairment.DISK_LOW:
+            self.says_low_on_room = is_impaired
 
     def low_on_disk(self) -> frozenset[str]:
         return self.low_members

@@ -66,6 +66,9 @@ TIMES = Timing(
     disk_probe_s=0.1,
     slow_leader_s=0.1,
     slow_transfer_pause_s=1.0,
+    transfer_retry_s=1.0,
+    impairment_s=0.1,
+    recovery_hold_s=0.3,
     state_compare_s=0.1,
     scrub_interval_s=0.7,
 )

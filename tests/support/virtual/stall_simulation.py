@@ -1,6 +1,6 @@
-"""Whole nodes with the default seal settings, whose disks stall, whose CPUs are starved and whose clocks step.
+"""Whole nodes with the default seal settings, whose disks and processes stall, and whose clocks step.
 
-After each fault, every node must serve again without an operator. Only a pause beyond the grace period seals nodes.
+After each fault, every node must serve again without an operator, unless it was running and reached no majority.
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ from support.virtual.replication_sim.runner import Result, simulate
 from support.virtual.replication_sim.world import BaseWorld
 
 from holdfast.cluster.raft.outbox import Job, OnJobDone
+from holdfast.core.request import Consistency
 from holdfast.engines.kv import KvEngine
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import HoldfastError, NotFound, Unavailable
 from holdfast.server.config import SealSettings, raft_timing
 
 GRACE_S = SealSettings().grace_s
@@ -28,6 +29,9 @@ RECOVERY_S = 15.0
 
 STARVED_S_MAX = 3.0
 """The longest wait of a starved process for the CPU. Several such waits still fit into the grace period."""
+
+WAKING_SPREAD_S = 5.0
+"""How much later than the first of several paused nodes the last one resumes."""
 
 _CLOCK_STEPS_S = (60, 3600, 365 * 86_400)
 
@@ -66,13 +70,13 @@ class StallWorld(BaseWorld):
         await node.request("update", path, {"data": {"path": path}}, token=self.token)
         self.acknowledged.append(path)
 
-    async def write_for(self, seconds: float) -> None:
-        """Keep writing at random nodes, whether or not that succeeds."""
+    async def write_for(self, seconds: float, nodes: Sequence[Cluster] = ()) -> None:
+        """Keep writing at random nodes, or at random ones of `nodes`, whether or not that succeeds."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while True:
                     with suppress(HoldfastError):
-                        await self.write(self.rng.choice(self.clusters))
+                        await self.write(self.rng.choice(nodes or self.clusters))
                     await asyncio.sleep(2)
 
     async def check_recovery(self) -> None:
@@ -108,12 +112,18 @@ class StallWorld(BaseWorld):
         with mock.patch.object(asyncio.Handle, "_run", run_or_hold):
             yield
 
+    def suspend(self, node: Cluster) -> None:
+        self._waiting.setdefault(node.name, [])
+
+    def resume(self, node: Cluster) -> None:
+        asyncio.get_running_loop()._ready.extend(self._waiting.pop(node.name, ()))
+
     async def pause(self, node: Cluster, seconds: float) -> None:
-        self._waiting[node.name] = []
+        self.suspend(node)
         try:
             await asyncio.sleep(seconds)
         finally:
-            asyncio.get_running_loop()._ready.extend(self._waiting.pop(node.name))
+            self.resume(node)
 
 
 @contextmanager
@@ -166,21 +176,84 @@ async def step_clocks(world: StallWorld, victims: Sequence[Cluster], seconds: fl
 
 
 async def pause_processes(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
-    """Cause a real loss of contact. Exactly the nodes that it affects must seal, and an operator unseals them."""
+    """Pause the victims simultaneously. They keep their keys, and only the nodes that they leave alone must seal."""
+
+    async def pause(node: Cluster) -> None:
+        await world.pause(node, seconds + world.rng.uniform(0, WAKING_SPREAD_S))
+        if len(world.clusters) > 1:
+            await _check_stale_reads(world, node)
+
+    others = [node for node in world.clusters if node not in victims]
     with world.pausable():
-        await asyncio.gather(*(world.pause(node, seconds) for node in victims))
+        await asyncio.gather(*map(pause, victims), world.write_for(seconds if others else 0, others))
+    if len(others) < len(victims):
+        await _unseal_isolated(others)
+
+
+async def _check_stale_reads(world: StallWorld, node: Cluster) -> None:
+    """Require that the first stale read which a node serves after a pause has every write from before it woke."""
+    path = world.acknowledged[-1]
+    for _ in range(50):
+        try:
+            await node.request("read", path, token=world.token, consistency=Consistency.STALE)
+        except NotFound:
+            raise Violation(f"staleness: {node} serves its state from before the pause") from None
+        except Unavailable:
+            await asyncio.sleep(0.02)
+        else:
+            return
+
+
+async def _unseal_isolated(nodes: Sequence[Cluster]) -> None:
     await asyncio.sleep(2)
-    isolated = world.clusters if 2 * len(victims) > len(world.clusters) else victims
-    for node in world.clusters:
-        if node in isolated and len(world.clusters) > 1:
-            if node.unsealed:
-                raise Violation(f"isolation: {node} kept its keys through {seconds:.0f} s without a majority")
-            await node.unseal()
+    for node in nodes:
+        if node.unsealed:
+            raise Violation(f"isolation: {node} kept its keys without a majority")
+        await node.unseal()
+
+
+async def block_writes(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
+    """Block each victim at its next write to the log, which is made on the event loop and so stops the process."""
+
+    def block(node: Cluster, run: Callable[[Job, OnJobDone], None], job: Job, on_done: OnJobDone) -> None:
+        world.suspend(node)
+        run(job, on_done)
+
+    workers = {node: node.running_node().consensus.raft._worker for node in victims}
+    with world.pausable():
+        for node, worker in workers.items():
+            worker.run = partial(block, node, worker.run)
+        try:
+            await world.write_for(seconds)
+        finally:
+            for node, worker in workers.items():
+                del worker.run
+                world.resume(node)
+    await asyncio.sleep(2)
+    if 2 * len(victims) > len(world.clusters):
+        for node in world.clusters:
+            if node not in victims and not node.unsealed:  # it kept running, and reached no majority
+                await node.unseal()
+
+
+async def wake_isolated(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
+    """Pause a node, which then still receives heartbeats but cannot send. It must seal within the grace period."""
+    if len(world.clusters) == 1:
+        return
+    node = victims[0]
+    endpoint = node.running_node().endpoint
+    with mock.patch.object(endpoint, "send", return_value=True):
+        with world.pausable():
+            await world.pause(node, seconds)
+        await asyncio.sleep(GRACE_S + 0.5)
+        if node.unsealed:
+            raise Violation(f"isolation: {node} kept its keys after a pause, although no majority answered")
+    await _unseal_isolated([node])
 
 
 Fault = Callable[[StallWorld, Sequence[Cluster], float], Awaitable[None]]
 
-FAULTS: tuple[Fault, ...] = (stall_disks, starve_cpus, step_clocks, pause_processes)
+FAULTS: tuple[Fault, ...] = (stall_disks, starve_cpus, step_clocks, pause_processes, block_writes, wake_isolated)
 EXTENTS = ("one", "majority", "all")
 
 

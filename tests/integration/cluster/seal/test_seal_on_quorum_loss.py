@@ -143,7 +143,7 @@ class Reader(threading.Thread):
 
 
 @pytest.mark.slow
-def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
+def test_node_paused_beyond_grace_period_keeps_its_keys_and_serves_no_outdated_read() -> None:
     with running_cluster(3, prepare=configured(seal={"quorum_loss_grace": GRACE_S})) as running:
         write_probe_secret(running)
         await_serving(running, running.cluster.nodes)  # a stale read finds it, too
@@ -155,11 +155,15 @@ def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
             reader.go.set()
             reader.asking.wait()  # its first read is in the paused node's socket buffer
             time.sleep(GRACE_S + 1)
+            written = {"while": f"{sleeper.node_id} was paused"}
+            awake = next(node for node in running.cluster.nodes if node is not sleeper)
+            with running.client(awake.api_address) as client:
+                client.kv.put("kept", written)
             sleeper.signal(SIGCONT)
             reader.join()
-            assert set(reader.answers) == {errors.Sealed}
-            assert "was paused" in running.seal_status(sleeper).last_seal_reason
-            running.unseal(sleeper)
+            assert reader.answers[0] is errors.NoLeader
+            assert all(answer in (errors.NoLeader, written) for answer in reader.answers)
+            assert not running.seal_status(sleeper).last_seal_reason
             await_serving(running, [sleeper])
 
 

@@ -14,7 +14,7 @@ steps = st.lists(
         st.floats(0.001, 25.0),  # time to the next observation
         st.floats(0.0, 1.0),  # where in that time the last contact is
         st.booleans(),  # whether there is any
-        st.sampled_from(["look", "look", "look", "open"]),
+        st.sampled_from(["look", "look", "answer", "open"]),
     ),
     min_size=1,
     max_size=60,
@@ -26,24 +26,32 @@ steps = st.lists(
 def test_verdict_matches_contact_history(steps: list[tuple[float, float, bool, str]]) -> None:
     watch = QuorumWatch(grace_s=GRACE_S, start_s=START_S)
     now, contact, believed = START_S, START_S, False
+    woke = None
     for elapsed, share, has_contact, action in steps:
         before, now = now, now + elapsed
         if has_contact:
             contact = max(contact, before + share * elapsed)
         fresh = now - (now - contact) > START_S and (now - contact) <= GRACE_S
-        slept = now - before > GRACE_S
+        slept = now - before > GRACE_S or (not fresh and now - before > 0.8 * GRACE_S)
         if action == "open":
             watch.opened(now, now - contact)
-            believed = fresh and not slept
+            believed, woke = fresh and not slept, None
             continue
-        verdict = watch.observe(now, now - contact)
+        verdict = watch.observe(now, now - contact, is_answered=action == "answer")
         if not believed:
             assert verdict is WatchResult.HOLD, "what was never seen cannot be lost"
-        elif slept:
+            believed = fresh and not slept
+        elif woke is not None and now > woke + GRACE_S:
             assert verdict is WatchResult.SLEPT
+            believed, woke = False, None
+        elif slept:
+            assert verdict is WatchResult.WOKE
+            woke = woke or now
+        elif woke is not None and action != "answer":
+            assert verdict is WatchResult.HOLD
         else:
             assert verdict is (WatchResult.HOLD if fresh else WatchResult.LOST)
-        believed = fresh and not slept
+            believed, woke = fresh, None
 
 
 @settings(max_examples=examples(200), deadline=None)
@@ -84,4 +92,7 @@ def test_lost_contact_seals_once_at_first_check_after_grace_period(lead: float, 
 def test_message_buffered_during_pause_does_not_prevent_seal(slept: float, claimed: float) -> None:
     watch = QuorumWatch(grace_s=GRACE_S, start_s=START_S)
     watch.observe(START_S + 1, 0.0)
-    assert watch.observe(START_S + 1 + slept, claimed) is WatchResult.SLEPT
+    woke = START_S + 1 + slept
+    assert watch.observe(woke, claimed) is WatchResult.WOKE
+    assert watch.observe(woke + 0.6 * GRACE_S, claimed) is WatchResult.HOLD
+    assert watch.observe(woke + 1.1 * GRACE_S, claimed) is WatchResult.SLEPT

@@ -27,6 +27,7 @@ from holdfast.engines.ldap import LdapEngine
 _MOVED = {
     cluster.__name__: "holdfast.simulated_cluster",
     "holdfast.server.audit.settings": "holdfast.server.audit_settings",
+    "holdfast.server.process.disk": "holdfast.server.disk",
 }
 """The release's names of the modules that the simulations patch."""
 

@@ -13,6 +13,7 @@ from support.virtual.sim.checks import Violation
 from support.virtual.sim.front import Front, unless_fatal
 
 from holdfast.cluster.raft.consensus import Outcome
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.proto.errors import HoldfastError, NoSpace
 from holdfast.storage.batch import Batch, Put, RequestRecord
 
@@ -58,7 +59,8 @@ class Filling:
             world.stores[process.node_id][1].available_bytes = partial(self._free_bytes, process.node_id)
             room = self._fronts[process.node_id].room
             world.guard(process, partial(room.update, free_bytes - RESERVE_BYTES, RESERVE_BYTES), Queue.TIMERS)
-            process.machine.low_on_disk = room.low
+            report = partial(process.machine.set_impaired, Impairment.DISK_LOW, is_impaired=room.low)
+            world.guard(process, report, Queue.TIMERS)
             if process.machine.leadership is not None:
                 room.low_members = process.machine.leadership.low_on_disk()
         world.after(LOOK_S, self._look)

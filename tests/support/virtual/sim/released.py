@@ -39,7 +39,7 @@ class ReleasedRaft(Raft):
 
     def _append_reply(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
         reply = super()._append_reply(message, accepted=accepted, index=index)
-        return msgspec.structs.replace(reply, votes_held_ms=0, report=None)
+        return msgspec.structs.replace(reply, votes_held_ms=0, report=None, fitness=None)
 
     def _record_lost_entries(self, index: int) -> None:
         """Do nothing: this release does not detect lost entries."""

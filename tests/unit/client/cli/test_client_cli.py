@@ -461,6 +461,14 @@ def test_unreachable_member_is_named_with_hint() -> None:
         assert "never responded" not in _text(replace(known, peers=(replace(silent, **fine),)))
 
 
+def test_impaired_member_is_shown_as_unsealed_with_its_reasons() -> None:
+    impairments = ("audit_failed", "clock_skewed")
+    peer = Peer("node-2", "b:8201", "b:8200", voter=True, connected=True, sealed=False, impairments=impairments)
+    *_, row, note = _text(PeerList((peer,), index=9, term=2, commit_index=40, applied_index=40)).splitlines()
+    assert row.split()[5] == "true"
+    assert note == "node-2 should not lead: its audit devices fail; its clock is wrong."
+
+
 def test_autopilot_is_shown_and_configured(command: Holdfast) -> None:
     out = command("operator", "raft", "autopilot", "state").out
     assert "Failure Tolerance" in out

@@ -11,6 +11,7 @@ from support.virtual.sim import runs as sim_runs
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.cluster.raft.round_trip import RoundTrip
 from holdfast.cluster.raft.status import status_of
 from holdfast.cluster.raft.timing import Limits, Timing
@@ -94,6 +95,14 @@ def test_slow_leader_hands_over_and_its_successor_pauses() -> None:
     assert world.leader() not in (None, second)
 
 
+def test_only_fast_voter_is_elected_by_slow_ones() -> None:
+    world, leader, (slow, fast) = start()
+    world.slow_disks = dict.fromkeys((leader.node_id, slow.node_id), SLOW_S)
+    term = leader.machine.term
+    write(world, 12)
+    assert (world.leader(), fast.machine.term) == (fast, term + 1)
+
+
 def test_failed_transfer_is_followed_by_a_pause() -> None:
     world, leader, followers = start()
     for follower in followers:
@@ -105,8 +114,10 @@ def test_failed_transfer_is_followed_by_a_pause() -> None:
 
 OBSTACLES: dict[str, Callable[[World, Process, Process], object]] = {
     "sealed": lambda _, *followers: [one.machine.set_eligible(eligible=False) for one in followers],
-    "low on space": lambda _, *followers: [setattr(one.machine, "low_on_disk", True) for one in followers],
-    "not clearly faster": lambda world, one, _: world.slow_disks.update({one.node_id: SLOW_S}),
+    "low on space": lambda _, *followers: [
+        one.machine.set_impaired(Impairment.DISK_LOW, is_impaired=True) for one in followers
+    ],
+    "not clearly faster": lambda world, *followers: world.slow_disks.update({one.node_id: SLOW_S for one in followers}),
     "not current": lambda world, one, _: world.pause(one.node_id, 60),
     "down": lambda world, one, _: world.crash(one.node_id),
     "disconnected": lambda world, one, other: world.blocked.add((one.node_id, other.node_id)),

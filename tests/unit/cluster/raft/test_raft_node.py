@@ -15,6 +15,7 @@ from support.virtual.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, ru
 from support.virtual.raft_machine import HISTORY, SingleMachine, member, members, put
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES, Applied, Conflicted, Duplicate, Role
+from holdfast.cluster.raft.fitness import Impairment
 from holdfast.cluster.raft.history import NO_HISTORY
 from holdfast.cluster.raft.lineage import encode_opening
 from holdfast.cluster.raft.messages import TimeoutNow
@@ -201,8 +202,7 @@ async def test_leader_tracks_low_disk_of_connected_members() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         low, other = await followers_of(cluster)
-        leader.set_low_on_disk(low=True)
-        low.set_low_on_disk(low=True)
+        low.set_impaired(Impairment.DISK_LOW, is_impaired=True)
         await until(lambda: leader.low_on_disk() == {low.status().node_id})
         assert other.low_on_disk() == frozenset()
         cluster.network.isolate(low.status().node_id)

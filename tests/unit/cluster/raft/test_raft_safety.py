@@ -12,6 +12,7 @@ from holdfast.cluster.raft.messages import (
     Append,
     AppendReply,
     Commit,
+    FitnessReport,
     MalformedMessage,
     PreVote,
     PreVoteReply,
@@ -55,7 +56,7 @@ def test_term_conflict_truncates_log_suffix() -> None:
     node.append([other], previous=log.entry(4), term=2)
     assert (log.last_index, log.last.term) == (5, 2)
     assert node.take(AppendReply)[-1] == AppendReply(
-        term=2, accepted=True, index=5, rejected=0, round=1, eligible=True, votes_held_ms=300
+        term=2, accepted=True, index=5, rejected=0, round=1, eligible=True, votes_held_ms=300, fitness=FitnessReport()
     )
 
 
@@ -119,7 +120,7 @@ def test_short_log_returns_next_index_hint() -> None:
     node.take(AppendReply)
     node.append([], previous=Position(9, 1, 0, bytes(16)), term=1)
     assert node.only(AppendReply, "b") == AppendReply(
-        term=1, accepted=False, index=3, rejected=9, round=1, eligible=True, votes_held_ms=300
+        term=1, accepted=False, index=3, rejected=9, round=1, eligible=True, votes_held_ms=300, fitness=FitnessReport()
     )
 
 
@@ -128,7 +129,7 @@ def test_a_conflict_skips_the_whole_term_but_nothing_committed() -> None:
     node.take(AppendReply)
     node.append([], previous=Position(6, 2, 0, bytes(16)), term=2)
     assert node.only(AppendReply, "b") == AppendReply(
-        term=2, accepted=False, index=4, rejected=6, round=1, eligible=True, votes_held_ms=300
+        term=2, accepted=False, index=4, rejected=6, round=1, eligible=True, votes_held_ms=300, fitness=FitnessReport()
     )
 
 

@@ -13,7 +13,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.shares import Shares
-from holdfast.proto.errors import Sealed
+from holdfast.proto.errors import NoLeader, Sealed
 
 GRACE_S = 15.0
 
@@ -104,13 +104,68 @@ async def test_flapping_contact_within_grace_period_does_not_seal() -> None:
         assert not rig.seal.sealed
 
 
-async def test_first_request_after_long_suspension_finds_node_sealed() -> None:
+def pause(rig: Rig, seconds: float = GRACE_S + 1) -> None:
+    rig.clock.now_s += seconds
+    rig.consensus.quorum_contact_age_s = 0.0  # a message that was sent during the pause, and read just now
+    with pytest.raises(NoLeader, match="was paused"):
+        rig.guard.check_leader()
+
+
+@pytest.mark.parametrize("proofs", [("is_answered", "is_current"), ("is_current", "is_answered")])
+async def test_node_serves_after_a_pause_once_answered_and_current(proofs: tuple[str, str]) -> None:
     async with guarded() as rig:
-        rig.clock.now_s += GRACE_S + 1
-        rig.consensus.quorum_contact_age_s = 0.0  # a message that was sent during the sleep, and read just now
+        pause(rig)
+        for proof in proofs:
+            for check in (rig.guard.check_leader, rig.guard.check_awake):
+                with pytest.raises(NoLeader):
+                    check()
+            setattr(rig.consensus, proof, True)
+            rig.passes(1, contact=True)
+        rig.guard.check_leader()
+        rig.passes(3 * GRACE_S, contact=True)
+        assert not rig.seal.sealed
+
+
+async def test_first_request_after_the_time_for_an_answer_finds_node_sealed() -> None:
+    async with guarded() as rig:
+        pause(rig)
+        rig.passes(GRACE_S - 1, contact=True)
+        assert rig.guard.seconds_until_seal() == pytest.approx(1)
+        rig.clock.now_s += 2
         with pytest.raises(Sealed):
             _ = rig.guard.barrier
         assert rig.seal.status().last_seal_reason.startswith("this node was paused for 16.0 s")
+        assert (rig.guard.lost_quorum, rig.guard.is_waking) == (True, False)
+
+
+async def test_repeated_pauses_do_not_extend_the_time_for_an_answer() -> None:
+    async with guarded() as rig:
+        for gap_s in (GRACE_S + 1, GRACE_S - 1, 2):
+            assert not rig.seal.sealed
+            rig.passes(gap_s, contact=False, steps=1)
+        assert rig.seal.sealed
+
+
+async def test_pause_in_which_recent_contact_expires_is_followed_by_asking() -> None:
+    async with guarded() as rig:
+        rig.passes(1, contact=False)
+        rig.passes(GRACE_S - 0.5, contact=False, steps=1)
+        assert (rig.seal.sealed, rig.guard.is_waking) == (False, True)
+
+
+async def test_short_pause_does_not_delay_the_seal_of_an_isolated_node() -> None:
+    async with guarded() as rig:
+        rig.passes(10, contact=False)
+        rig.passes(10, contact=False, steps=1)
+        assert rig.seal.sealed
+
+
+async def test_notification_of_an_unsealed_node_does_not_end_its_waking() -> None:
+    async with guarded() as rig:
+        pause(rig)
+        rig.guard._changed(rig.seal.status())
+        rig.passes(GRACE_S + 1, contact=True)
+        assert rig.seal.sealed
 
 
 async def test_the_timer_seals_without_any_request() -> None:

@@ -45,7 +45,7 @@ class Members:
     def __init__(self, **ahead_s: float) -> None:
         self.leader = ""
         self.voters = ""
-        self.ineligible: set[str] = set()
+        self.impaired: set[str] = set()
         self.delays_s = (0.0, 0.0)
         self.failure: Exception | None = None
         self.handlers: dict[str, Handler] = {}
@@ -85,9 +85,9 @@ class Member:
         voters = [SimpleNamespace(node_id=name, voter=True) for name in self._members.voters or [self._name]]
         return SimpleNamespace(peers=[SimpleNamespace(member=voter) for voter in voters])
 
-    def set_eligible(self, *, eligible: bool) -> None:
-        if not eligible:
-            self._members.ineligible.add(self._name)
+    def set_impaired(self, _impairment: object, *, is_impaired: bool) -> None:
+        if is_impaired:
+            self._members.impaired.add(self._name)
 
     def on_role_change(self, listener: Callable[[Any], None]) -> None:
         self._members.listeners.append(listener)
@@ -196,12 +196,10 @@ async def test_delays_make_no_correct_clock_look_wrong() -> None:
     members = Members(a=0, b=0, c=0)
     members.voters = "abc"
     members.elect("a")
-    for sync in members.syncs.values():
-        sync.set_unsealed(eligible=True)
     for delays_s in itertools.product((0, 0.9, 4.9, 12, 900), repeat=2):
         members.delays_s = delays_s
         for _ in range(8):
             await asyncio.gather(*(sync.step() for sync in members.syncs.values()))
             assert [members.ahead_s(name) for name in "abc"] == [0, 0, 0]
-    assert not members.ineligible
+    assert not members.impaired
     assert members.syncs["a"]._hold.check() is None

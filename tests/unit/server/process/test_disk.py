@@ -7,12 +7,11 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 from structlog.testing import capture_logs
 from support.node.local_consensus import LocalConsensus
 
-from holdfast.cluster.raft.consensus import ConsensusStatus, Member, Role
+from holdfast.cluster.raft.consensus import Member, Role
 from holdfast.proto.errors import NoSpace, StorageFailed
 from holdfast.server.process.disk import LOOK_NEAR_S, LOOK_S, DiskWatch
 from holdfast.server.process.setup import DataFolder
@@ -32,18 +31,12 @@ class Unsealed(LocalConsensus):
             name for name, other in self._others.items() if other.says_low_on_room and name != self.node_id
         )
 
-    def status(self) -> ConsensusStatus:
-        status = super().status()
-        peers = tuple(msgspec.structs.replace(peer, eligible=True) for peer in status.peers)
-        return msgspec.structs.replace(status, peers=peers)
-
 
 class Disks:
     """Three nodes, the first of which leads. free: the statvfs result by directory name."""
 
     def __init__(self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.free = dict.fromkeys((*NAMES, "audit"), 100)
-        self.transfers: list[str] = []
         self.folders: list[Path] = []
         self.watches: dict[str, DiskWatch] = {}
         self.consensus: dict[str, LocalConsensus] = {}
@@ -52,7 +45,6 @@ class Disks:
             consensus.members = {
                 node_id: Member(node_id=node_id, cluster_address="", api_address="") for node_id in NAMES
             }
-            consensus.transfer_leadership = self._transfer  # type: ignore[method-assign]
             data = DataFolder(tmp_path / name)
             data.__enter__()
             self.watches[name] = DiskWatch(data, 100, node_id=name, folders=lambda: self.folders, consensus=consensus)
@@ -61,10 +53,6 @@ class Disks:
 
     def _statvfs(self, folder: Path) -> SimpleNamespace:
         return SimpleNamespace(f_bavail=self.free[folder.name], f_frsize=1, f_blocks=1000)
-
-    async def _transfer(self, target: str = "", *, timeout_s: float) -> str:
-        self.transfers.append(target)
-        return target
 
     async def measure(self) -> None:
         for name in reversed(NAMES):
@@ -130,16 +118,13 @@ def test_low_disk_is_polled_faster_and_reported_to_leader(on_disks: Run) -> None
     on_disks(story)
 
 
-def test_leader_with_full_disk_transfers_leadership(on_disks: Run) -> None:
+def test_leader_with_full_disk_rejects_writes_and_reports_it(on_disks: Run) -> None:
     async def story(disks: Disks) -> None:
-        disks.free["node-1"] = disks.free["node-2"] = 50
-        await disks.measure()
-        assert not disks.transfers, "equal disks fill within the same second"
-        await disks.measure()
+        disks.free["node-1"] = 50
         await disks.measure()
         with pytest.raises(NoSpace):
             disks.leader.check()
-        assert disks.transfers == ["node-3"], "once: each attempt holds up proposals"
+        assert disks.consensus["node-1"].says_low_on_room
 
     on_disks(story)
 

@@ -175,6 +175,28 @@ function ClockSkew({ members }: { members: Member[] }) {
   ) : null;
 }
 
+const IMPAIRMENTS: Record<string, string> = {
+  restoring: "it waits for the snapshot of a restore",
+  ineligible: "it is sealed or its clock is wrong",
+  audit_failed: "its audit devices fail",
+  disk_low: "its free disk space is below the reserve",
+  clock_skewed: "its clock is wrong",
+  disk_slow: "its disk is slow",
+};
+
+/** A member's state already shows that it is sealed or unreachable. */
+function Impairments({ members }: { members: Member[] }) {
+  const impaired = members.flatMap(({ id, connected, impairments = [] }) => {
+    const reasons = impairments.filter((name) => name !== "sealed").map((name) => IMPAIRMENTS[name] ?? name);
+    return connected && reasons.length ? [`${id} should not lead: ${reasons.join("; ")}.`] : [];
+  });
+  return impaired.length ? (
+    <Alert tone="warning" title="Not every member is fit to lead">
+      {impaired.join(" ")} The leadership moves to the fittest voter.
+    </Alert>
+  ) : null;
+}
+
 function Members({ node }: { node: NodeStatus }) {
   const session = useSession();
   const { view, denied, reload } = useLeaderView(node);
@@ -200,6 +222,7 @@ function Members({ node }: { node: NodeStatus }) {
         </Alert>
       )}
       <ClockSkew members={members} />
+      <Impairments members={members} />
       <div class="stats">
         <Stat
           label="Quorum"

@@ -38,7 +38,15 @@ interface HaNode {
 interface RaftConfiguration {
   term: number;
   commit_index: number;
-  config: { servers: { node_id: string; connected: boolean; match_index: number; last_contact_ms: number }[] };
+  config: {
+    servers: {
+      node_id: string;
+      connected: boolean;
+      match_index: number;
+      last_contact_ms: number;
+      impairments?: string[];
+    }[];
+  };
 }
 
 interface AutopilotState {
@@ -78,6 +86,8 @@ export interface Member {
   lastContactMs?: number;
   /** How far the member's clock is ahead of the leader's. */
   clockSkewMs?: number;
+  /** Why the member should not lead, the worst first. */
+  impairments?: string[];
 }
 
 /** As on the server, quorum contact counts as lost after this long. */
@@ -153,6 +163,7 @@ export function membersOf(node: NodeStatus, view: LeaderView = {}): Member[] {
         lag: progress && view.raft && Math.max(0, view.raft.commit_index - progress.match_index),
         lastContactMs: progress?.last_contact_ms,
         clockSkewMs: view.autopilot?.servers[id]?.clock_skew_ms ?? undefined,
+        impairments: progress?.impairments,
       };
     })
     .sort((a, b) => a.id.localeCompare(b.id, "en", { numeric: true }));

@@ -7,8 +7,10 @@ from unittest import mock
 import pytest
 from support.virtual.simulated_sites import Receiver, Site, create_members, run_sites
 
+from holdfast.cluster.raft.timing import Timing
 from holdfast.proto.errors import AuditFailed
-from holdfast.server.audit.step_down import STEP_DOWN_EVERY_S
+
+STEP_DOWN_EVERY_S = Timing().transfer_retry_s
 
 
 def leads(site: Site) -> bool:
