@@ -47,6 +47,7 @@ class Outbox:
         self._run_job = run_job
         self._clock = clock
         self._sync_began_s = 0.0
+        self._expected_s = float("inf")
         self.last_sync_s = 0.0
         self._deliver = deliver
         self._on_synced = on_synced
@@ -81,11 +82,17 @@ class Outbox:
         self._sync()
 
     def probe(self, now_s: float) -> None:
-        """Sync a slow disk that has been idle, to measure it again."""
-        if now_s >= self._disk.probe_due_s and not (self._syncing or self._failed):
+        """Sync a slow disk that has been idle, to measure it again; or any disk if an expected sync is overdue."""
+        is_due = now_s >= self._disk.probe_due_s or now_s >= self._expected_s
+        if is_due and not (self._syncing or self._failed):
             self._sync()
 
+    def expect_sync(self, by_s: float) -> None:
+        """Have `probe` write and sync the journal at this time, unless anything else does so first."""
+        self._expected_s = min(self._expected_s, by_s)
+
     def _sync(self) -> None:
+        self._expected_s = float("inf")
         leaving = self._take()
         sync = self._journal.begin_sync()
 

@@ -856,6 +856,8 @@ class Raft(Chassis):
             votes_held=self._holds_votes(self._clock()),
         )
         granted = granted and not self._awaits_leader(self._clock())
+        if granted:  # see DESIGN.md, "Waking from a pause"
+            self._outbox.expect_sync(self._clock() + self._timing.election_min_s)
         contacts = () if granted else self.log.configurations.current.contacts
         reply = PreVoteReply(
             term=self.term, asked_term=message.term, granted=granted, contacts=contacts, founded=self.log.founded

@@ -135,6 +135,12 @@ MUTANTS = (
         (_WAKING + "node_is_current_once_it_has_applied_a_newly_confirmed_index",),
     ),
     Mutant(
+        "waking_leaves_the_last_voter_running",
+        "storage that blocks the writes of all nodes seals the one that had nothing to write",
+        Edit("cluster/raft/outbox.py", "Outbox.probe", "now_s >= self._expected_s", "False"),
+        (_STALLS + "woken_node_keeps_its_keys_only_if_a_majority_answers",),
+    ),
+    Mutant(
         "waking_node_runs_node_operations",
         "a node that may have been removed forwards an operator's requests",
         Edit("core/pipeline/node_operations.py", "NodeOperations.handle", "not is_status_or_seal", "False"),

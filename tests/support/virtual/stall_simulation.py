@@ -219,15 +219,21 @@ async def block_writes(world: StallWorld, victims: Sequence[Cluster], seconds: f
         world.suspend(node)
         run(job, on_done)
 
+    def send_later(send: Callable[[str, bytes], bool], node_id: str, payload: bytes) -> bool:
+        """A message reaches its socket only after the current step, so a write in that step holds it back."""
+        asyncio.get_running_loop().call_soon(send, node_id, payload)
+        return True
+
     workers = {node: node.running_node().consensus.raft._worker for node in victims}
     with world.pausable():
         for node, worker in workers.items():
             worker.run = partial(block, node, worker.run)
+            node.running_node().endpoint.send = partial(send_later, node.running_node().endpoint.send)
         try:
             await world.write_for(seconds)
         finally:
             for node, worker in workers.items():
-                del worker.run
+                del worker.run, node.running_node().endpoint.send
                 world.resume(node)
     await asyncio.sleep(2)
     if 2 * len(victims) > len(world.clusters):

@@ -202,11 +202,14 @@ class Checks:
         self._seen[process.node_id] = (machine, role, term, machine.leader_id, commit)
 
     def _bounded(self, process: Process) -> None:
-        """Check that the in-memory log stays bounded, regardless of the other nodes."""
+        """Check that the in-memory log stays bounded, regardless of the other nodes.
+
+        The product limits the entries that wait to be applied only by their size.
+        """
         log, limits = process.machine.log, self._world.limits
-        held = log.last_index - log.base.index
+        held = process.machine.applied - log.base.index
         if held > limits.log_lag + limits.log_tail + limits.trim_step + LOG_SLACK:
-            raise Violation(f"the log of {process.node_id} has {held} entries")
+            raise Violation(f"the log of {process.node_id} has {held} applied entries")
         size = log.size_between(log.base.index, log.last_index)
         if size > limits.log_lag_bytes + limits.log_tail_bytes + limits.trim_step_bytes + LOG_SLACK_BYTES:
             raise Violation(f"the log of {process.node_id} has {size} bytes")
