@@ -406,7 +406,8 @@ async def test_data_disk_is_checked_beside_a_broken_audit_directory(fault: str, 
 
 async def test_shutdown_leaves_a_device_that_never_closes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(auditing, "CLOSE_TIMEOUT_S", 0.01)
-    stalled: Any = SimpleNamespace(_tasks=(), devices=SimpleNamespace(close=asyncio.Event().wait))
+    fitness = SimpleNamespace(stop=lambda: asyncio.sleep(0))
+    stalled: Any = SimpleNamespace(_tasks=(), fitness=fitness, devices=SimpleNamespace(close=asyncio.Event().wait))
     async with asyncio.timeout(30):
         await auditing.Auditing.stop(stalled)
 
