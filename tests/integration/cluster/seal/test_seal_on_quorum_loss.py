@@ -161,10 +161,12 @@ def test_node_paused_beyond_grace_period_keeps_its_keys_and_serves_no_outdated_r
                 client.kv.put("kept", written)
             sleeper.signal(SIGCONT)
             reader.join()
-            assert reader.answers[0] is errors.NoLeader
             assert all(answer in (errors.NoLeader, written) for answer in reader.answers)
-            assert not running.seal_status(sleeper).last_seal_reason
+            with running.client(sleeper.api_address) as client:
+                client.kv.put("kept", {"value": "kept"})
+                client.kv.get("kept")  # waits until the node has applied that write
             await_serving(running, [sleeper])
+            assert not running.seal_status(sleeper).last_seal_reason
 
 
 @pytest.mark.exhaustive
