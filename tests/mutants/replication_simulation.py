@@ -49,7 +49,6 @@ EXPECTED_VIOLATIONS = {
     "stalls": {
         "majority_contact_needs_a_leader": ("recovery",),
         "long_pause_always_seals": ("recovery",),
-        "waking_serves_before_it_has_caught_up": ("staleness",),
     },
     "handovers": {"handovers_choose_separately": ("handover",)},
     "credentials": {
