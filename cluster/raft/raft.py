@@ -938,6 +938,7 @@ class Raft(Chassis):
             )
         if term > self.term or self.role is not Role.FOLLOWER or self.leader_id != node_id:
             self._become_follower(term, node_id)
+            self.succession.record_leader(node_id, self._clock())
         now_s = self._clock()
         if now_s - self.leader_contact_s > self._timing.quorum_timeout_s:
             self._contact.silence_ended(now_s)

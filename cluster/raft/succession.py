@@ -20,7 +20,10 @@ OnAuditTested = Callable[[Mapping[str, bool]], None]
 AuditTester = Callable[[Sequence[str], OnAuditTested], None]
 """Starts a test of the given members' audit devices. Must not block."""
 
-_log = structlog.get_logger(__name__)
+# Operators filter these events by their released logger names.
+_log = structlog.get_logger("holdfast.cluster.raft.raft")
+_audit_log = structlog.get_logger("holdfast.server.audit")
+_disk_log = structlog.get_logger("holdfast.server.disk")
 
 
 class Succession:
@@ -34,6 +37,8 @@ class Succession:
         self._timing = timing
         self._test_audit = test_audit
         self._attempt_s = float("-inf")
+        self._attempt_reason: Impairment | None = None
+        """Why the latest transfer began; None once its outcome has been logged."""
         self._slow_transfer_due_s = float("-inf")
 
     def rank(self, leadership: Leadership, now_s: float) -> list[str]:
@@ -52,11 +57,13 @@ class Succession:
         return sorted(leadership.successors(), key=order)
 
     def step(self, leadership: Leadership, now_s: float, *, current: int, lasting: int) -> None:
-        """Start a transfer if one is due.
+        """Start a transfer if one is due. Call only while none is in progress.
 
         current: this leader's impairments. lasting: those of them that justify a transfer.
         """
         timing = self._timing
+        if self._take_attempt_reason(now_s) is Impairment.AUDIT_FAILED:
+            _audit_log.error("leader_cannot_audit", not_handed_on="the leadership transfer timed out")
         if current & CANNOT_SERVE:
             pause_s = timing.transfer_timeout_s + timing.transfer_backoff_s
         else:
@@ -69,15 +76,31 @@ class Succession:
         for node_id in self.rank(leadership, now_s):
             if reason := self._find_advantage(leadership, node_id, lasting, now_s):
                 self._attempt_s = now_s
+                self._attempt_reason = reason
                 if reason is Impairment.DISK_SLOW:
                     self.pause_slow_transfers(now_s)
-                _log_transfer(reason, node_id, self._journal.getCurrentTerm(), leadership.slow_sync_ms)
+                    _log.warning("slow_disk_leader_hands_over", target=node_id, sync_ms=leadership.slow_sync_ms)
+                elif reason not in (Impairment.AUDIT_FAILED, Impairment.DISK_LOW):
+                    _log.info("ineligible_leader_hands_over", target=node_id, term=self._journal.getCurrentTerm())
                 leadership.begin_transfer(node_id, now_s)
                 return
+
+    def record_leader(self, node_id: str, now_s: float) -> None:
+        """Record that another node leads, which completes any recent transfer."""
+        reason = self._take_attempt_reason(now_s)
+        if reason is Impairment.AUDIT_FAILED:
+            _audit_log.error("leader_cannot_audit", handed_leadership_to=node_id)
+        elif reason is Impairment.DISK_LOW:
+            _disk_log.warning("leader_without_room", handed_leadership_to=node_id)
 
     def pause_slow_transfers(self, now_s: float) -> None:
         """Make no transfer because of a slow disk for a while: the slowness may move with the leader's load."""
         self._slow_transfer_due_s = now_s + self._timing.slow_transfer_pause_s
+
+    def _take_attempt_reason(self, now_s: float) -> Impairment | None:
+        reason = self._attempt_reason
+        self._attempt_reason = None
+        return reason if now_s < self._attempt_s + self._timing.transfer_retry_s else None
 
     def _request_audit_tests(self, leadership: Leadership, now_s: float, current: int) -> None:
         if now_s < leadership.audit_test_due_s:
@@ -144,14 +167,3 @@ class Succession:
 def _needs_test(progress: Progress, own: int) -> bool:
     """Return whether a member must pass an audit test: this leader cannot audit, or the member reports no fitness."""
     return bool(own & Impairment.AUDIT_FAILED) or progress.fitness is None
-
-
-def _log_transfer(reason: Impairment, target: str, term: int, sync_ms: int) -> None:
-    if reason is Impairment.AUDIT_FAILED:
-        _log.error("leader_cannot_audit", handed_leadership_to=target)
-    elif reason is Impairment.DISK_LOW:
-        _log.warning("leader_without_room", handed_leadership_to=target)
-    elif reason is Impairment.DISK_SLOW:
-        _log.warning("slow_disk_leader_hands_over", target=target, sync_ms=sync_ms)
-    else:
-        _log.info("ineligible_leader_hands_over", target=target, term=term)

@@ -15,9 +15,8 @@ CORRECTIONS = (
     Correction(
         area="leader handovers",
         change="A leader transfers the leadership by itself only to a strictly fitter voter, by seal, audit devices,"
-        " disk space, clock and disk speed. `leader_cannot_audit` and `leader_without_room` are logged when a transfer"
-        " begins. `list-peers` shows a node with a wrong clock as unsealed, and says below its table why a member"
-        " should not lead",
+        " disk space, clock and disk speed. `list-peers` shows a node with a wrong clock as unsealed, and says below"
+        " its table why a member should not lead",
         action="Read `eligible` or `impairments` from `list-peers -format=json` to find the nodes that should not lead",
         reason="safety",
         check="your scripts",

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
+from structlog.testing import LogCapture
 from support.virtual.raft_machine import SingleMachine
 from support.virtual.raft_world import Process, World
 from support.virtual.sim import runs as sim_runs
@@ -108,6 +109,40 @@ def test_removed_leader_appoints_the_fittest_voter() -> None:
     leader.machine.change_members(lambda members: members.without(leader.node_id), lambda _result: None)
     world.run(0.25)  # less than an election timeout
     assert world.leader() is fittest
+
+
+@pytest.mark.parametrize(
+    ("impairment", "is_delivered", "expected"),
+    [
+        (SPACE, True, [("holdfast.server.disk", "leader_without_room", True)]),
+        (SPACE, False, []),
+        (Impairment.AUDIT_FAILED, True, [("holdfast.server.audit", "leader_cannot_audit", True)]),
+        (Impairment.AUDIT_FAILED, False, [("holdfast.server.audit", "leader_cannot_audit", False)]),
+        (CLOCK, True, [("holdfast.cluster.raft.raft", "ineligible_leader_hands_over", False)]),
+    ],
+)
+def test_outcome_of_a_transfer_is_logged_by_the_released_logger(
+    impairment: Impairment, is_delivered: bool, expected: list[tuple[str, str, bool]]
+) -> None:
+    world, leader, _ = start()
+    leader.machine.succession._test_audit = lambda names, on_tested: on_tested(dict.fromkeys(names, True))
+    leadership = leader.machine.leadership
+    send = leadership._send
+    if not is_delivered:
+        leadership._send = lambda node_id, message: isinstance(message, TimeoutNow) or send(node_id, message)
+    log = LogCapture()
+    structlog.reset_defaults()
+    structlog.configure(
+        processors=[structlog.stdlib.add_logger_name, log], logger_factory=structlog.stdlib.LoggerFactory()
+    )
+    impair(leader, impairment)
+    world.run(4)
+    assert (world.leader() is not leader) == is_delivered
+    assert expected == [
+        (entry["logger"], entry["event"], entry.get("handed_leadership_to") == world.leader().node_id)
+        for entry in log.entries
+        if entry["event"] in ("leader_without_room", "leader_cannot_audit", "ineligible_leader_hands_over")
+    ]
 
 
 def test_member_of_an_earlier_release_must_pass_an_audit_test() -> None:
