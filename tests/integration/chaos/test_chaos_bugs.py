@@ -101,6 +101,7 @@ def test_keep_keys_on_quorum_loss_leaves_a_node_unsealed(tmp_path: Path) -> None
             eventually(lambda: noted() > 8, "it is without a quorum for long", every_s=0.25)
         verdict = SealsInTime(grace_s=3.0, slack_s=1.0).check(world.history.entries, Evidence(tmp_path, {}))
         assert verdict.ok is False, verdict
+        world.cluster.kill("node-1")  # otherwise a majority answers the node that wakes
         world.cluster.resume("node-2")
 
         def sealed() -> bool:
