@@ -139,21 +139,29 @@ def test_snapshot_download_and_confirmed_restore(ui: Ui, tmp_path: Path) -> None
 
 @pytest.mark.exhaustive
 @pytest.mark.usefixtures("running")
-def test_cluster_page_shows_drill_and_clock_skew(ui: Ui, tmp_path: Path) -> None:
+def test_cluster_page_shows_drill_clock_skew_and_impairments(ui: Ui, tmp_path: Path) -> None:
     def skew_clocks(route: Route) -> None:
         state = client.logical.read("sys/storage/raft/autopilot/state").data or {}
         for server in state["servers"].values():
             server["clock_skew_ms"] -= 120_000
         route.fulfill(json={"data": state})
 
+    def impair_members(route: Route) -> None:
+        configuration = client.logical.read("sys/storage/raft/configuration").data or {}
+        for server in configuration["config"]["servers"]:
+            server["impairments"] = ["audit_failed", "clock_skewed"]
+        route.fulfill(json={"data": configuration})
+
     with running_cluster(1) as single, single.client() as client:
         page = ui.open("/cluster", token=single.token, node=single.cluster.nodes[0])
         expect(page.get_by_role("table", name="Members")).to_be_visible()
-        expect(page.get_by_text(re.compile("in a drill|The clocks differ"))).to_have_count(0)
+        expect(page.get_by_text(re.compile("in a drill|The clocks differ|its audit devices fail"))).to_have_count(0)
         client.snapshots.restore(client.snapshots.save(tmp_path / "now.hfsnap").path, drill=True)
         page.route("**/v1/sys/storage/raft/autopilot/state", skew_clocks)
+        page.route("**/v1/sys/storage/raft/configuration", impair_members)
         page.reload()
         ui.expect_text("node-1 is 2m behind the leader")
+        ui.expect_text("node-1 should not lead: its audit devices fail; its clock is wrong.")
         page.unroute_all(behavior="wait")
         ui.open("/secrets", token=single.token, node=single.cluster.nodes[0])
         ui.expect_text("This cluster is in a drill")
