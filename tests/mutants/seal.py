@@ -93,15 +93,20 @@ MUTANTS = (
         Edit(
             "cluster/seal/quorum_guard.py",
             "QuorumGuard._on_timer",
-            "self.check()",
-            "pass",
+            "self._call_later(interval_s, self._on_timer)",
+            "self._call_later(interval_s, lambda: None)",
         ),
         (_GUARD + "the_timer_seals_without_any_request",),
     ),
     Mutant(
         "waking_needs_no_answer",
         "heartbeats that waited in a socket keep a stolen node unsealed",
-        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "not is_answered", "not fresh"),
+        Edit(
+            "cluster/seal/quorum_guard.py",
+            "QuorumWatch.observe",
+            "self.answer_by_s is not None and (not is_answered)",
+            "self.answer_by_s is not None and (not fresh)",
+        ),
         (_PROPERTIES + "message_buffered_during_pause_does_not_prevent_seal",),
     ),
     Mutant(
@@ -113,7 +118,12 @@ MUTANTS = (
     Mutant(
         "waking_serves_before_it_has_caught_up",
         "a token that was revoked during a pause reads secrets after it",
-        Edit("cluster/seal/quorum_guard.py", "QuorumGuard.check", "contact.is_current", "True"),
+        Edit(
+            "cluster/seal/quorum_guard.py",
+            "QuorumGuard.check",
+            "self.is_waking and watch.answer_by_s is None and contact.is_current",
+            "self.is_waking and watch.answer_by_s is None",
+        ),
         (_GUARD + "node_serves_after_a_pause_once_answered_and_current",),
     ),
     Mutant(
@@ -155,7 +165,12 @@ MUTANTS = (
     Mutant(
         "waking_node_hands_over_the_root_key",
         "a node that may have been removed unseals others",
-        Edit("server/seal/sealing.py", "Sealing.__init__", "self._guard.check_awake", "self._guard.check"),
+        Edit(
+            "cluster/seal/key_sender.py",
+            "KeySender.__init__",
+            "self._check = check",
+            "self._check = check.__self__.check",
+        ),
         (_STALLS + "waking_node_serves_only_its_status_and_the_seal",),
     ),
 )

@@ -5,7 +5,14 @@ from mutants.mutant import Mutant, raft, unit
 
 _SUCCESSION = raft("succession")
 
-RANK_IGNORES_FITNESS = Edit(_SUCCESSION, "Succession.rank", "progress.impairments", "0")
+RANK_IGNORES_FITNESS = Edit(
+    _SUCCESSION,
+    "Succession.rank",
+    "(not progress.eligible, not self._has_caught_up(leadership, progress, now_s), progress.impairments,"
+    " round_trip_s if round_trip_s >= self._timing.far_s else 0.0)",
+    "(not progress.eligible, not self._has_caught_up(leadership, progress, now_s),"
+    " round_trip_s if round_trip_s >= self._timing.far_s else 0.0)",
+)
 ANY_VOTER_IS_FITTER = Edit(
     _SUCCESSION, "Succession._find_advantage", "if theirs < ours: ...", "if ours:\n    return list_impairments(ours)[0]"
 )
@@ -32,7 +39,12 @@ MUTANTS = (
     Mutant(
         "succession_chooses_a_silent_voter",
         "writes pause, and the leader gives up its lease, for a transfer that cannot succeed",
-        Edit(_SUCCESSION, "Succession._find_advantage", "self._has_caught_up(leadership, progress, now_s)", "True"),
+        Edit(
+            _SUCCESSION,
+            "Succession._find_advantage",
+            "progress.eligible and self._has_caught_up(leadership, progress, now_s)",
+            "progress.eligible",
+        ),
         (unit("succession", "leadership_does_not_move_to_a_voter_that_has_not_caught_up"),),
     ),
     Mutant(
