@@ -84,6 +84,8 @@ def test_waking_node_serves_only_its_status_and_the_seal() -> None:
             for request in (stale_read(world), write):
                 with pytest.raises(NoLeader, match="was paused"):
                     await core.handle(request)
+        with pytest.raises(NoLeader, match="was paused"):  # a batch that the worker evaluated before the pause
+            await worker._link.call("submit", b"", float("inf"), False)
         for path in ("sys/storage/raft/configuration", "sys/host-info", "sys/metrics"):
             with pytest.raises(NoLeader, match="was paused"):
                 await node.request("read", path, token=world.token)
