@@ -128,6 +128,9 @@ async def _restore(world: World, site: Site) -> Site:
         if difference["action"] == "manual" and "only the safety copy" in difference["detail"]:
             await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])  # the ledger has the key as deleted
             continue
+        if difference["action"] == "manual" and "repeat that change" in difference["detail"]:
+            await _repeat_retirement(world, site, difference)
+            continue
         if difference["action"] != "recover":
             raise Violation(f"repair: {difference} remains")
         if "-recover-as=" in difference["detail"]:
@@ -147,6 +150,16 @@ async def _decide(world: World, site: Site, difference: dict[str, Any]) -> None:
         await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])
     else:
         await site.write(f"{REPAIR}/apply", ids=[difference["id"]], recover_as=difference["path"].rpartition("/")[2])
+
+
+async def _repeat_retirement(world: World, site: Site, difference: dict[str, Any]) -> None:
+    """Both histories changed a transit key, so the repair leaves its retirement to the operator, who knows of it."""
+    world.counts["repeated retirements"] += 1
+    for entry in await world.working(site, difference["path"]):
+        if not world.should_work(entry):
+            await site.write(f"{entry.path.replace('keys', 'versions')}/{entry.version}", enabled=False)
+    if difference["id"] in [one["id"] for one in await _differences(world, site)]:
+        await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])
 
 
 async def _differences(world: World, site: Site) -> list[dict[str, Any]]:
