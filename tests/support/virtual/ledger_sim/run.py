@@ -18,6 +18,7 @@ from support.virtual.restored_sites import REPAIR, read, repair, restore, save
 from support.virtual.simulated_sites import DR, Site
 
 from holdfast.core.merge import planning
+from holdfast.proto.errors import NotFound
 
 UNSENT = f"{DR}/unsent"
 
@@ -46,16 +47,25 @@ class _Snapshot(NamedTuple):
     name: str
     file: bytes
     verdicts: dict[Entry, bool]
+    rotating_version: int
 
 
 async def _save(world: World, site: Site, name: str) -> _Snapshot:
     world.trace.add(f"{name} is saved")
     await asyncio.sleep(1)  # its time is in whole seconds, and the order within that second is unknown
+    rotating_version = await _read_rotating_version(site)
     file = await save(site)
     await asyncio.sleep(1)
-    return _Snapshot(
-        name, file, {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
-    )
+    verdicts = {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
+    return _Snapshot(name, file, verdicts, rotating_version)
+
+
+async def _read_rotating_version(site: Site) -> int:
+    """Return the latest version of the key that rotates by itself, or 0 if it is deleted."""
+    try:
+        return (await read(site, f"transit/keys/{steps.ROTATING_KEY}"))["latest_version"]
+    except NotFound:
+        return 0
 
 
 async def _restore_some(world: World, site: Site) -> _Snapshot:
@@ -80,6 +90,9 @@ async def _restore_some(world: World, site: Site) -> _Snapshot:
         if number and world.chance(0.4):
             has_written = True
             await steps.work(world, site, 3)
+        elif number and await _read_rotating_version(site) != snapshots[chosen[number - 1]].rotating_version:
+            world.trace.add("  the restored key was overdue, and has rotated")
+            has_written = True
         world.trace.add(f"{snapshot.name} is restored")
         await run_command(world, partial(restore, site, snapshot.file, skip_safety_copy=True), site)
         world.counts["second restores" if number else "restores"] += 1
