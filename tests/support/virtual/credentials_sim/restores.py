@@ -73,6 +73,7 @@ async def restore_snapshots(world: World, *snapshots: Snapshot) -> None:
         world.trace.add(f"  snapshot {world.snapshots.index(snapshot)} is restored")
         await _restore(world, snapshot)
         world.counts["restores"] += 1
+    absent = [mount for mount in world.mounts if not mount.path]
     for mount in world.mounts:
         mount.rewind(snapshot.mounts.get(mount))
     await _upgrade_primary(world)
@@ -84,6 +85,11 @@ async def restore_snapshots(world: World, *snapshots: Snapshot) -> None:
     for credential in own:
         if credential not in later and Status.VALID < credential.status < Status.EXEMPT:  # its lease is back
             await world.primary.retry("update", "sys/leases/revoke", {"lease_id": credential.full_id, "sync": False})
+    for credential in world.credentials:
+        is_mount_back = credential.mount in absent and credential.mount.path
+        if is_mount_back and credential not in own and credential.status is Status.QUEUED:
+            # The mount may have returned before the secondary revoked its leases, which are then valid again.
+            await credential.site.retry("update", "sys/leases/revoke", {"lease_id": credential.full_id, "sync": False})
     for credential in world.credentials:
         if credential in later or not credential.mount.path:
             credential.advance(Status.QUEUED)  # by the repair
