@@ -44,7 +44,7 @@ def sync_directory(path: Path) -> None:
     """Make a directory's entries durable. Windows has no such call. Raises OSError."""
     if sys.platform == "win32":
         return
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
     finally:
@@ -66,7 +66,7 @@ def _temporary_file(path: Path, content: bytes, mode: int | None) -> Iterator[Pa
     try:
         with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, initial_mode)) as file:
             if mode is not None and sys.platform != "win32":
-                os.fchmod(file.fileno(), mode)  # regardless of the umask
+                os.chmod(file.fileno(), mode)  # regardless of the umask
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
