@@ -70,7 +70,7 @@ async def test_follower_that_receives_manual_init_responds_once_it_is_unsealed(
 
 async def test_manual_init_without_auto_unseal_says_that_nodes_seal_themselves(tmp_path: Path) -> None:
     async with new_nodes(tmp_path) as nodes:
-        await nodes.start(0, initialize=None, seal={})
+        await nodes.start(0, initialize=None, seal={"quorum_loss_grace": "5m"})
         response = await nodes.running[0].requests.handle(Request(operation=Operation.UPDATE, path="sys/init"))
         (warning,) = response.warnings
         assert "seals itself" in warning
