@@ -32,7 +32,20 @@ _OPERATIONS = (
 )
 
 _SET_BY_WRITES = frozenset(
-    ("id", "created", "updated", "changed", "newest", "oldest", "versions", "stages", "promised", "attribution")
+    (
+        "id",
+        "created",
+        "updated",
+        "changed",
+        "newest",
+        "oldest",
+        "versions",
+        "stages",
+        "promised",
+        "attribution",
+        "moves",
+        "moves_since",
+    )
 )
 """The fields of `Secret` whose change is not reported beside that of a version."""
 
