@@ -166,10 +166,12 @@ MUTANTS = (
         "waking_node_hands_over_the_root_key",
         "a node that may have been removed unseals others",
         Edit(
-            "cluster/seal/key_sender.py",
-            "KeySender.__init__",
-            "self._check = check",
-            "self._check = check.__self__.check",
+            "server/seal/sealing.py",
+            "Sealing.__init__",
+            "KeySender(seal, consensus, calls, node_id=node_id, share_with_peers=settings.shares_with_peers,"
+            " runtime=runtime, check=self._guard.check_awake, trusts=trusts, on_handover=handed_over)",
+            "KeySender(seal, consensus, calls, node_id=node_id, share_with_peers=settings.shares_with_peers,"
+            " runtime=runtime, check=self._guard.check, trusts=trusts, on_handover=handed_over)",
         ),
         (_STALLS + "waking_node_serves_only_its_status_and_the_seal",),
     ),
