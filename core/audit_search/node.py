@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
-from functools import partial
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen
 from time import monotonic
@@ -49,11 +49,17 @@ async def scan_in_process(job: ScanJob) -> Result:
         process = Popen([sys.executable, "-P", "-m", _SCANNER], stdin=PIPE, stdout=PIPE, stderr=DEVNULL)  # noqa: ASYNC220, S603
     except OSError as error:
         raise Unavailable(f"cannot start the scanner process: {error.strerror}") from None
+    owner = threading.Lock()  # whoever takes it closes the pipes and reaps the process
+
+    def exchange() -> bytes:
+        return process.communicate(msgspec.msgpack.encode(job))[0] if owner.acquire(blocking=False) else b""
+
     try:  # shielded, so that the thread reaps a killed process
-        exchange = partial(process.communicate, msgspec.msgpack.encode(job))
-        output, _ = await asyncio.shield(run_for_path(("audit search", job.file), exchange, threads_max=SCANS_MAX))
+        output = await asyncio.shield(run_for_path(("audit search", job.file), exchange, threads_max=SCANS_MAX))
     except (asyncio.CancelledError, Unavailable):
         process.kill()
+        if owner.acquire(blocking=False):
+            process.communicate()  # it has no job, so no disk delays its exit
         raise
     if process.returncode:
         raise Unavailable(f"the scanner process exited with status {process.returncode}")

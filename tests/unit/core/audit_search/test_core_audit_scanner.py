@@ -13,6 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,6 +22,7 @@ from holdfast.core.audit_search import log_files, scanner
 from holdfast.core.audit_search.messages import Filter, Query, Result, ScanJob, shift
 from holdfast.core.audit_search.node import scan_in_process
 from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
+from holdfast.proto.errors import Unavailable
 
 START = "2027-01-01T00:00:00.000000000Z"
 REQUESTS = 600
@@ -167,6 +169,21 @@ async def test_a_cancelled_search_kills_its_scanner(log: Path, monkeypatch: pyte
         async with asyncio.timeout(0):
             await scan_in_process(ScanJob(file=str(log), query=Query(filter=Filter(), start="", end=""), deadline=0))
     assert await asyncio.to_thread(processes[0].wait, 60) == -signal.SIGKILL
+
+
+async def test_a_search_that_gets_no_thread_reaps_its_scanner(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    processes: list[subprocess.Popen[bytes]] = []
+
+    def start(*arguments: Any, **options: Any) -> subprocess.Popen[bytes]:
+        processes.append(subprocess.Popen(*arguments, **options))
+        return processes[0]
+
+    monkeypatch.setattr("holdfast.core.audit_search.node.Popen", start)
+    monkeypatch.setattr("holdfast.common.path_threads._OneCall.submit", Mock(side_effect=Unavailable("full")))
+    with pytest.raises(Unavailable):
+        await scan_in_process(ScanJob(file=str(log), query=Query(filter=Filter(), start="", end=""), deadline=0))
+    assert processes[0].returncode == -signal.SIGKILL
+    assert processes[0].stdout.closed
 
 
 def test_scanner_imports_no_other_server_module() -> None:
