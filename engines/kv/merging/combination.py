@@ -79,7 +79,7 @@ class Combination:
         self._authored: dict[int, int] = {}
         """The part of `_numbers` that was added or deleted."""
 
-    def compute(self) -> Outcome:
+    def combine(self) -> Outcome:
         """Return the result. Raises FailedPrecondition at an Azure vault's limit of versions."""
         outcome = self._outcome
         other = self._other

@@ -123,7 +123,7 @@ async def _merge_versioned(histories: SecretHistories, conflict: str, settings: 
     outcome = take_other(histories)
     if not other.id or (conflict and serving is not None) or not await _is_complete(merge, outcome):
         conflict = conflict or "the primary has removed a part of it"
-        outcome = Combination(histories, settings).compute()
+        outcome = Combination(histories, settings).combine()
         if serving is None and not outcome.secret.versions:
             merge.report_deleted_by_serving()
             return
