@@ -16,8 +16,8 @@ import pytest
 RECORDED = Path(__file__).with_name("durations.tsv")
 """The durations of a run of CI, and those that `make durations` added. A file that it lacks counts as short."""
 
-BUDGET_CPU_S = 5650
-"""The limit for the sum of the recorded CPU times. That fills two cores for 47 minutes."""
+BUDGET_CPU_S = 5350
+"""The limit for the sum of the recorded CPU times. That fills two cores for 45 minutes."""
 
 LONG_S = 10
 """Files with less wall time keep their order."""
