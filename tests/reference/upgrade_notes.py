@@ -43,12 +43,19 @@ class Page:
     def _format_changes(self) -> str:
         """The corrections' links are relative to docs/operations."""
         rows = [
-            (one.area, one.change, one.action, one.reason, "yes" if callable(one.check) else "no")
+            (
+                one.area,
+                one.change,
+                one.action,
+                one.wider_access or "no",
+                one.reason,
+                "yes" if callable(one.check) else "no",
+            )
             for one in sorted(
                 load_corrections(self.release), key=lambda one: (not one.action, one.reason != "security")
             )
         ]
-        changes = table(("area", "change", "what to do", "reason", "checked"), rows)
+        changes = table(("area", "change", "what to do", "wider access", "reason", "checked"), rows)
         return changes.replace("](#", "](upgrade-notes.md#").replace("](", "](../")
 
 

@@ -11,6 +11,7 @@ with the release accepts (`make compare-releases`). The modules of this package 
             change="In Vault mode, the mount's maximum TTL limits a token's period",
             action="Raise `max_lease_ttl`, or renew more often",
             reason="Vault",
+            wider_access="",  # or who gains which access: "Anyone can read the CRL at a second path"
             check=find_long_periods,  # or what the change depends on: "your clients and scripts"
             differences=(
                 Difference(request="POST auth/token/renew(-self)?", field="auth.lease_duration", vault_mode=True),

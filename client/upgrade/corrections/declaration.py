@@ -22,8 +22,6 @@ class Difference:
     """A pattern for the new value."""
     vault_mode: bool | None = None
     """The only mode in which the results differ, or None for both."""
-    wider_access: str = ""
-    """Who gains which access, and why that is right. Without it, no difference that widens access is accepted."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,6 +36,8 @@ class Correction:
     """What to do, or "". `upgrade-check` prints it with the affected objects."""
     reason: Literal["security", "safety", "Vault"]
     """Why the earlier behavior is not kept. The upgrade notes define the values."""
+    wider_access: str
+    """Who gains or keeps which access, or "" if nobody does. With "", no difference that widens access is accepted."""
     check: Check | str
     """Finds the affected objects. A string names what the change depends on, which the cluster does not show."""
     differences: tuple[Difference, ...] = ()

@@ -10,6 +10,7 @@ CORRECTIONS = (
         " grace period",
         action="Seal a node before you suspend its machine if it must wake without keys, and remove a stolen node",
         reason="safety",
+        wider_access="A paused node keeps its keys in memory for up to another grace period after it wakes",
         check="how you suspend machines",
     ),
     Correction(
@@ -19,6 +20,7 @@ CORRECTIONS = (
         " its table why a member should not lead",
         action="Read `eligible` or `impairments` from `list-peers -format=json` to find the nodes that should not lead",
         reason="safety",
+        wider_access="",
         check="your scripts",
     ),
 )

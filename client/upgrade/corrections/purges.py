@@ -9,6 +9,7 @@ CORRECTIONS = (
         " step. Each step is accepted after its own 24 hours of running time, which a later step no longer extends",
         action="Load the alert `HoldfastPurgesHeld`, and correct a wrong clock within a day",
         reason="safety",
+        wider_access="",
         check="your time synchronization",
     ),
 )

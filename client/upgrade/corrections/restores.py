@@ -10,6 +10,7 @@ CORRECTIONS = (
         " instead of `adopt`",
         action="Finish the repair of a restore before you upgrade. Otherwise follow the details of each difference",
         reason="safety",
+        wider_access="If the order is unknown, a revived key or credential works until you retire it yourself",
         check="your restore procedure",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " to 24 hours after a restore",
         action="Run `snapshot repair` with `-adopt-keys` or `-keep-restored` soon after a restore",
         reason="safety",
+        wider_access="",
         check="your restore procedure",
     ),
     Correction(
@@ -26,6 +28,7 @@ CORRECTIONS = (
         " `sys/leases/revoke-prefix`. It spares the leases that were issued after the promotion",
         action="Select such changes by `sys/leases/` and the prefix",
         reason="safety",
+        wider_access="The holders of leases from after the promotion keep them",
         check="your failover procedure",
     ),
 )

@@ -9,6 +9,7 @@ CORRECTIONS = (
         " all their files name a new key, the leader moves to it, also if they changed before the upgrade",
         action="Keep the old key enabled until `holdfast status` no longer names the provider",
         reason="safety",
+        wider_access="",
         check="the seals in all members' files",
     ),
 )

@@ -11,6 +11,7 @@ CORRECTIONS = (
         " and so is adding a token, mount or other record again that was applied and then removed",
         action="Raise the feature level. Review such a change, and use `unsent apply -force PATH`",
         reason="security",
+        wider_access="",
         check="your failover procedure",
     ),
     Correction(
@@ -22,6 +23,7 @@ CORRECTIONS = (
         " entity that the primary has disabled",
         action="Select network rules with `sys/network-rules`. Repeat a `blocked` change at the primary if you need it",
         reason="safety",
+        wider_access="With `-force`, a secret gets its unsent resource policy, which may grant more than the primary's",
         check="your failover procedure",
     ),
     Correction(
@@ -30,6 +32,7 @@ CORRECTIONS = (
         " doubt. It fails if the current version was disabled after the time",
         action="Enable the version first",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -37,6 +40,7 @@ CORRECTIONS = (
         change="A built-in rotator rejects a binary value, keeps the content type, and continues from a rollback",
         action="Rotate a binary secret with an HTTP rotator",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -45,6 +49,7 @@ CORRECTIONS = (
         " the caller may not",
         action="",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -52,6 +57,7 @@ CORRECTIONS = (
         change="A secret from KV version 1 has `oldest_version` 1 instead of 0",
         action="",
         reason="Vault",
+        wider_access="",
         check="your clients and scripts",
         differences=(Difference(request="GET .*/metadata/.*", field="data.oldest_version", before="0", after="1"),),
     ),

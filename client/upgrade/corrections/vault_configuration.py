@@ -10,6 +10,7 @@ CORRECTIONS = (
         " the top level of a vault.hcl. They were ignored. An unknown setting also warns if it is false or empty",
         action="Remove the settings that you do not want",
         reason="safety",
+        wider_access="A node keeps or shares its keys where these settings say so",
         check=checks.settings("quorum_loss"),
     ),
 )

@@ -14,7 +14,7 @@ from support.seeds import requested_seeds, select_seeds
 from support.virtual.races.steps import delete, read, write
 
 from holdfast.client.upgrade import corrections
-from holdfast.client.upgrade.corrections.declaration import Difference
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -23,12 +23,11 @@ NEWER = os.environ.get("HOLDFAST_COMPARE_NEWER") or BUILD
 SELECTED_AREAS = os.environ.get("HOLDFAST_COMPARE_AREAS", "").split() or AREAS
 
 
-def declared_differences(older: str, newer: str) -> list[Difference]:
-    """Return what the corrections between two versions accept."""
+def declared_corrections(older: str, newer: str) -> list[Correction]:
+    """Return the corrections between two versions."""
     versions = [*RELEASES, BUILD]
     corrected = [one for one in versions[versions.index(older) : versions.index(newer)] if one in corrections.PACKAGES]
-    applying = [correction for release in corrected for correction in corrections.load_corrections(release)]
-    return [difference for correction in applying for difference in correction.differences]
+    return [correction for release in corrected for correction in corrections.load_corrections(release)]
 
 
 def assert_no_findings(results: list[Result], seed: int) -> None:
@@ -43,7 +42,7 @@ def assert_no_findings(results: list[Result], seed: int) -> None:
 @pytest.mark.parametrize("seed", select_seeds(1))
 def test_every_difference_is_an_addition_or_a_declared_correction(seed: int) -> None:
     assert set(SELECTED_AREAS) <= set(AREAS), f"the areas are: {' '.join(AREAS)}"
-    declared = declared_differences(OLDER, NEWER)
+    declared = declared_corrections(OLDER, NEWER)
     with compare_releases(OLDER, NEWER) as comparison:
         results = comparison.run(seed, declared, SELECTED_AREAS, list if requested_seeds() else shorten)
     assert_no_findings(results, seed)
@@ -77,7 +76,15 @@ def test_wider_access_is_found_after_a_declared_rejection(tmp_path: Path, monkey
         delete("totp/keys/short"),
     ]
     sequence = RequestSequence(area="totp", vault_mode=False, namespace="team", steps=steps, upgrade_at=0)
-    rejection = Difference(request="POST totp/keys/long", field="status", after="400")
+    rejection = Correction(
+        area="TOTP digits",
+        change="Eight digits are rejected",
+        action="",
+        reason="safety",
+        wider_access="",
+        check="your clients",
+        differences=(Difference(request="POST totp/keys/long", field="status", after="400"),),
+    )
     with compare_releases("original", "changed") as comparison:
         (result,) = comparison.run(1, [rejection], ["totp"], lambda _: [sequence])
     found = [(finding.request, finding.widens_access) for finding in result.findings]

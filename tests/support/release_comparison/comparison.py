@@ -17,7 +17,7 @@ from support.release_comparison.sequences import AREAS, RequestSequence, draw_se
 from support.release_comparison.variations import Declarations
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.upgrade.corrections.declaration import Difference
+from holdfast.client.upgrade.corrections.declaration import Correction
 from holdfast.core.plugin.conformance.trial import START
 
 Selection = Callable[[Sequence[RequestSequence]], Sequence[RequestSequence]]
@@ -70,7 +70,7 @@ class Comparison:
         self._root_token = ""
 
     def run(
-        self, seed: int, declared: Sequence[Difference] = (), areas: Sequence[str] = AREAS, select: Selection = list
+        self, seed: int, declared: Sequence[Correction] = (), areas: Sequence[str] = AREAS, select: Selection = list
     ) -> list[Result]:
         results = self._write_directory(seed, areas, select)
         pending = results
@@ -83,7 +83,7 @@ class Comparison:
                 one.newer.clear()
         return results
 
-    def _judge(self, suspects: list[Result], results: list[Result], declared: Sequence[Difference]) -> None:
+    def _judge(self, suspects: list[Result], results: list[Result], declared: Sequence[Correction]) -> None:
         for number in range(_ROUNDS):
             is_isolated = all(one.sequence.namespace for one in suspects)  # the root namespace sees the others
             nodes = (self._older, self._newer) if number else (self._older, self._older, self._newer)

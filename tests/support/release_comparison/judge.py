@@ -6,9 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cryptography.x509 import ExtensionOID
 from support.release_comparison.fields import HAS_PRIVATE_KEY, Fields
 
-from holdfast.client.upgrade.corrections.declaration import Difference
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 
 ABSENT = "<absent>"
 
@@ -21,6 +22,20 @@ _RESTRICTION = re.compile(
     r".*(policies|cidrs|cidr_list|principals|critical_options|extensions)|(bound|allowed|disallowed)_.*"
 )
 """Any change may widen access, since even a policy can deny."""
+_RESTRICTING_EXTENSIONS = {
+    oid.dotted_string
+    for oid in (
+        ExtensionOID.BASIC_CONSTRAINTS,
+        ExtensionOID.KEY_USAGE,
+        ExtensionOID.EXTENDED_KEY_USAGE,
+        ExtensionOID.NAME_CONSTRAINTS,
+        ExtensionOID.POLICY_CONSTRAINTS,
+        ExtensionOID.INHIBIT_ANY_POLICY,
+        ExtensionOID.CRL_DISTRIBUTION_POINTS,
+        ExtensionOID.AUTHORITY_INFORMATION_ACCESS,
+    )
+}
+"""Without one, a certificate is valid for more, or its revocation goes unnoticed. Any change may have that effect."""
 _LIMIT = re.compile(r".*(ttl|num_uses|period|lease_duration)")
 """0 means no limit."""
 _EXPIRY = re.compile(r"exp|not_after|expiration|(expire|expiration)_time")
@@ -75,7 +90,7 @@ class Finding:
 
 
 def find_undeclared(
-    older: Sequence[Run], newer: Sequence[Run], declared: Sequence[Difference], *, vault_mode: bool
+    older: Sequence[Run], newer: Sequence[Run], declared: Sequence[Correction], *, vault_mode: bool
 ) -> list[Finding]:
     """Return what distinguishes every run of the newer release from every run of the older, and is not accepted."""
     findings = []
@@ -83,8 +98,7 @@ def find_undeclared(
         findings += _compare(label, before, after)
         if _is_diverging_write(before, after):
             break  # the stored data differs from here on
-    in_mode = [difference for difference in declared if difference.vault_mode in (None, vault_mode)]
-    return [finding for finding in findings if not any(_accepts(difference, finding) for difference in in_mode)]
+    return [finding for finding in findings if not any(_accepts(one, finding, vault_mode) for one in declared)]
 
 
 def find_diverging_writes(older: Sequence[Run], newer: Sequence[Run]) -> set[str]:
@@ -107,9 +121,13 @@ def _is_diverging_write(before: Sequence[Outcome], after: Sequence[Outcome]) -> 
     return before[-1].is_write and {one.is_success for one in before}.isdisjoint(one.is_success for one in after)
 
 
-def _accepts(difference: Difference, finding: Finding) -> bool:
-    if finding.widens_access and not difference.wider_access:
+def _accepts(correction: Correction, finding: Finding, vault_mode: bool) -> bool:
+    if finding.widens_access and not correction.wider_access:
         return False
+    return any(one.vault_mode in (None, vault_mode) and _describes(one, finding) for one in correction.differences)
+
+
+def _describes(difference: Difference, finding: Finding) -> bool:
     names = ("request", "field", "before", "after")
     return all(re.fullmatch(getattr(difference, name), getattr(finding, name), re.DOTALL) for name in names)
 
@@ -175,6 +193,11 @@ def _admits_more(old: Outcome, new: Outcome) -> bool:
 
 
 def _grants_more(request: str, path: str, before: tuple[Any, ...], after: tuple[Any, ...]) -> bool:
+    _, is_x509, part = path.rpartition(".x509.")
+    if is_x509 and part in _RESTRICTING_EXTENSIONS:
+        return bool(before)
+    if is_x509 and part == "extensions" and before:
+        return bool(_items(before) - _items(after) or _items(after) - _items(before) - _RESTRICTING_EXTENSIONS)
     name = path.rpartition(".")[2]
     if _PERMISSION.fullmatch(name):
         return bool(before) and after.count(True) > before.count(True)

@@ -5,18 +5,21 @@ import re
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import jwt
 import pytest
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
 from support.inputs.client_certificates import Authority
 from support.release_comparison.fields import HAS_PRIVATE_KEY, flatten
 from support.release_comparison.judge import Finding, Outcome, find_undeclared
 
 from holdfast.client.upgrade.corrections import PACKAGES, load_corrections
-from holdfast.client.upgrade.corrections.declaration import Difference
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 
 CA = Authority()
 ANY_FIELD = Difference(request="GET a", field=".*")
@@ -26,8 +29,11 @@ def outcome(status: int = 200, **data: Any) -> Outcome:
     return Outcome(request="GET a", fields=flatten({"status": status, "data": data}))
 
 
-def judge(older: list[Outcome], newer: list[Outcome], *declared: Difference) -> list[Finding]:
-    return find_undeclared([{"0": one} for one in older], [{"0": one} for one in newer], declared, vault_mode=False)
+def judge(older: list[Outcome], newer: list[Outcome], *declared: Difference, wider_access: str = "") -> list[Finding]:
+    correction = Correction(
+        area="a", change="b", action="", reason="safety", wider_access=wider_access, check="c", differences=declared
+    )
+    return find_undeclared([{"0": one} for one in older], [{"0": one} for one in newer], [correction], vault_mode=False)
 
 
 def test_new_field_is_accepted() -> None:
@@ -78,7 +84,36 @@ def test_change_needs_a_declaration(before: Outcome, after: Outcome) -> None:
 )
 def test_wider_access_needs_its_own_statement(before: Outcome, after: Outcome) -> None:
     assert judge([before], [after], ANY_FIELD)
-    assert not judge([before], [after], replace(ANY_FIELD, wider_access="the denial was wrong"))
+    assert not judge([before], [after], ANY_FIELD, wider_access="The caller can read")
+
+
+def certificate(*extensions: x509.ExtensionType) -> Outcome:
+    name = x509.Name.from_rfc4514_string("CN=web")
+    day = datetime(2026, 1, 1, tzinfo=UTC)
+    builder = x509.CertificateBuilder(name, name, CA.held.key.public_key(), x509.random_serial_number(), day, day)
+    for extension in extensions:
+        builder = builder.add_extension(extension, critical=False)
+    return outcome(a=builder.sign(CA.held.key, SHA256()).public_bytes(Encoding.PEM).decode())
+
+
+@pytest.mark.parametrize(
+    "restriction",
+    [
+        x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH]),
+        x509.NameConstraints([x509.DNSName("example.com")], None),
+    ],
+)
+def test_losing_a_restricting_extension_is_wider_access_but_gaining_one_is_not(restriction: x509.ExtensionType) -> None:
+    restricted = [certificate(restriction), certificate(restriction)]
+    unrestricted = [certificate(), certificate()]
+    lost = {finding.field for finding in judge(restricted, unrestricted, ANY_FIELD)}
+    assert lost == {"data.a.x509.extensions", f"data.a.x509.{restriction.oid.dotted_string}"}
+    assert not judge(unrestricted, restricted, ANY_FIELD)
+
+
+def test_gaining_alternative_names_is_wider_access() -> None:
+    named = certificate(x509.SubjectAlternativeName([x509.DNSName("example.com")]))
+    assert judge([certificate(), certificate()], [named], ANY_FIELD)
 
 
 @pytest.mark.parametrize(

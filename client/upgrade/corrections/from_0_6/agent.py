@@ -12,6 +12,7 @@ CORRECTIONS = (
         " until it expires, or otherwise for 24 hours, and never after a denial",
         action="Set `stale_secret_limit` in the agent's `template_config` for another limit",
         reason="safety",
+        wider_access="A program keeps the value of an unavailable or deleted secret for that time",
         check="your clients and scripts",
     ),
     Correction(
@@ -20,6 +21,7 @@ CORRECTIONS = (
         " separate changes can overlap, but a command never overlaps itself",
         action="Use a lock, such as `flock`, in different commands that must not overlap",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -28,6 +30,7 @@ CORRECTIONS = (
         " that it found in its last second used to count as never expiring",
         action="",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

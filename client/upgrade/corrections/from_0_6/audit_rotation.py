@@ -12,6 +12,7 @@ CORRECTIONS = (
         " or compressed, and may skip numbers once. A file system without extended attributes gets a hidden file",
         action="Watch the node's log for `audit_file_not_rotated`",
         reason="safety",
+        wider_access="",
         check="your audit directories",
     ),
     Correction(
@@ -19,6 +20,7 @@ CORRECTIONS = (
         change="A new audit file gets the device's `mode`. It was accessible only to its owner, whatever the option",
         action="Check that each `mode` in `holdfast audit list` grants only the access that you intend",
         reason="Vault",
+        wider_access="The local users whom `mode` admits can read new audit files",
         check="your audit directories",
     ),
     Correction(
@@ -27,6 +29,7 @@ CORRECTIONS = (
         " Vault's entries as damaged",
         action="Verify again any files that were rejected because of their order",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -35,6 +38,7 @@ CORRECTIONS = (
         " chain whose first lines are missing. A search reports a worker's compressed or expired files as a gap",
         action="To require the whole history, check `complete_from_start`",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -43,6 +47,7 @@ CORRECTIONS = (
         " recorded although the receiver stored none",
         action="Before the upgrade, check that each `tls://` receiver stores entries",
         reason="safety",
+        wider_access="",
         check="your syslog receivers",
     ),
 )

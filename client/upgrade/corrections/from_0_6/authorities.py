@@ -96,6 +96,7 @@ CORRECTIONS = (
         " all certificates below such an issuer**",
         action="Replace those that are still in use. Revoke the others at their own CA, and distrust a revoked root",
         reason="security",
+        wider_access="",
         check=find_unpublished_revocations,
     ),
     Correction(
@@ -104,6 +105,7 @@ CORRECTIONS = (
         " number instead. An ambiguous `serial_number` is rejected",
         action="If two CAs of a mount number their certificates sequentially, repeat their revocations at level 6",
         reason="security",
+        wider_access="",
         check="the requests in your audit log",
     ),
     Correction(
@@ -112,6 +114,7 @@ CORRECTIONS = (
         " constraints come from a parent's root or renewed certificate, not from the one that was imported first",
         action="Set `manual_chain` for clients that need exactly one path, or to enforce the constraints of another",
         reason="Vault",
+        wider_access="A CA can issue names that only its parent's first imported certificate excludes",
         check=find_derived_chains,
     ),
     Correction(
@@ -119,6 +122,7 @@ CORRECTIONS = (
         change="A key that was imported after its certificate is linked to that issuer, which can then sign",
         action="Delete the key beforehand if the issuer must not sign",
         reason="Vault",
+        wider_access="Callers who may use such an issuer get certificates from it",
         check=find_unlinked_keys,
     ),
     Correction(
@@ -127,6 +131,7 @@ CORRECTIONS = (
         " rejected, except that an issuer without templating accepts it with a warning",
         action="Enable templating in the write that sets a template. Reissue certificates that lack valid URLs",
         reason="Vault",
+        wider_access="",
         check=find_wrong_urls,
         differences=(
             Difference(
@@ -134,7 +139,6 @@ CORRECTIONS = (
                 field=r"data\.certificate\.x509\.extensions",
                 before=f"(?!.*{_CRL_DISTRIBUTION_POINTS}).*",
                 after=f".*{_CRL_DISTRIBUTION_POINTS}.*",
-                wider_access="Nobody gains access: the certificate also names its CRL",
             ),
         ),
     ),
@@ -144,6 +148,7 @@ CORRECTIONS = (
         " them. With `default_follows_latest_issuer`, a bundle of several CAs with keys leaves the default unchanged",
         action="",
         reason="Vault",
+        wider_access="",
         check=_SCRIPTS,
         differences=(Difference(request=".* pki/.*", field=".*issuer_name", after=".*next.*"),),
     ),
@@ -153,6 +158,7 @@ CORRECTIONS = (
         " renew them too. No CRL is dated ahead",
         action="",
         reason="safety",
+        wider_access="",
         check=_SCRIPTS,
     ),
     Correction(
@@ -161,12 +167,12 @@ CORRECTIONS = (
         " in `config/crl` are ignored instead of rejected",
         action="",
         reason="Vault",
+        wider_access="Anyone can read the public CRLs and OCSP responses at a second path",
         check=_SCRIPTS,
         differences=(
             Difference(
                 request=r".* pki/(cert/|issuer/[^/]+/)?unified-(delta-crl|crl|ocsp).*",
                 field=r"status|exit_code|Content-Type|X-Holdfast-Error\.reason",
-                wider_access="Anyone can read the public CRLs and OCSP responses at a second path",
             ),
         ),
     ),
@@ -176,6 +182,7 @@ CORRECTIONS = (
         " `tidy_cert_store` alone, OCSP reported it as good",
         action="Set both parameters",
         reason="safety",
+        wider_access="",
         check=_SCRIPTS,
     ),
     Correction(
@@ -184,6 +191,7 @@ CORRECTIONS = (
         " level 6. It replaced the primary's URLs",
         action="Write the shared URLs at the primary",
         reason="Vault",
+        wider_access="",
         check=_SCRIPTS,
     ),
     Correction(
@@ -191,6 +199,7 @@ CORRECTIONS = (
         change="In Vault mode, a name with a prefix or an underscore, such as `ExtKeyUsageOCSPSigning`, is ignored",
         action="If the usage is intended, write it like `OCSPSigning`",
         reason="Vault",
+        wider_access="A certificate that is left without an extended key usage is valid for every purpose",
         check=find_prefixed_usages,
     ),
     Correction(
@@ -199,6 +208,7 @@ CORRECTIONS = (
         " no revocation](../auth-methods/cert.md#revocation-checks) unless a login's chain verifies it",
         action="Add the CA to a role, or use an `https` URL. Then write the CRL again",
         reason="security",
+        wider_access="",
         check=find_http_crls,
     ),
 )

@@ -12,6 +12,7 @@ CORRECTIONS = (
         " rejections, as by a rate limit or a locked namespace, have status 403",
         action="In a Go program that needs only what the policies grant, use `POST`",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -21,6 +22,7 @@ CORRECTIONS = (
         " the token cannot read",
         action="Restart each proxy after the upgrade. Read without `version` what must be served during an outage",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -29,6 +31,7 @@ CORRECTIONS = (
         " While one cannot get its secret, a running program is still signaled or restarted for the others",
         action="",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

@@ -21,6 +21,7 @@ CORRECTIONS = (
         action="If a CRL's CA was reissued, revoke the tokens of the certificates that it lists. If two CAs share a"
         " name, test a login with a certificate of each",
         reason="security",
+        wider_access="",
         check=find_crls,
     ),
     Correction(
@@ -30,6 +31,7 @@ CORRECTIONS = (
         " rejected below feature level 6",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -37,6 +39,7 @@ CORRECTIONS = (
         change="An import whose file is not read within 10 seconds gets 429. It got 400, as for a wrong password",
         action="Retry, or import the certificate as PEM",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

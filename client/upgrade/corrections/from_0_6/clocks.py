@@ -9,6 +9,7 @@ CORRECTIONS = (
         " more than 5 seconds is not `eligible`, and hands over the leadership",
         action="Synchronize the nodes' clocks",
         reason="safety",
+        wider_access="",
         check="your time synchronization",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " purge cannot be recovered after its recovery window, and the path of such a secret cannot be written",
         action="Leave room for a day's snapshots, or run `holdfast operator purge-hold end`",
         reason="safety",
+        wider_access="",
         check="your time synchronization",
     ),
     Correction(
@@ -26,6 +28,7 @@ CORRECTIONS = (
         " A snapshot with a future date does not count toward `keep`",
         action="",
         reason="safety",
+        wider_access="",
         check="your time synchronization",
     ),
 )

@@ -15,6 +15,7 @@ CORRECTIONS = (
         action="Repeat a request that fails. If the cloud account is gone, disable the mount with"
         " `abandon_deletions=true`",
         reason="security",
+        wider_access="",
         check="your scripts that disable mounts",
     ),
     Correction(
@@ -25,6 +26,7 @@ CORRECTIONS = (
         action="Grant `compute.instances.get` and `iam.serviceAccounts.get` in every project whose identities log in,"
         " and let the nodes reach both APIs",
         reason="security",
+        wider_access="",
         check=mounts("auth/gcp"),
     ),
     Correction(
@@ -32,6 +34,7 @@ CORRECTIONS = (
         change="The TLS server name for Cloud KMS and for joining a cluster has no port",
         action="Remove the port from a firewall rule that matches the name",
         reason="safety",
+        wider_access="",
         check="your firewalls",
     ),
 )

@@ -13,6 +13,7 @@ CORRECTIONS = (
         " if some of its records cannot be decrypted for lack of an earlier key",
         action="Omit `-force` unless you want the snapshot's unseal keys",
         reason="safety",
+        wider_access="",
         check="your restore procedure",
     ),
     Correction(
@@ -22,6 +23,7 @@ CORRECTIONS = (
         " a member that does not respond, instead of ten minutes",
         action="Pass `-address` to ask `operator init -status` about one node",
         reason="safety",
+        wider_access="",
         check="your scripts",
     ),
     Correction(
@@ -30,6 +32,7 @@ CORRECTIONS = (
         " `refused`",
         action="",
         reason="safety",
+        wider_access="",
         check="your monitoring",
     ),
 )

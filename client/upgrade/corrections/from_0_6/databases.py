@@ -9,6 +9,7 @@ CORRECTIONS = (
         " user. It used to succeed, although the user remained at the primary",
         action="Make sure that each `connection_url` reaches the primary",
         reason="security",
+        wider_access="",
         check="your databases' topology",
     ),
     Correction(
@@ -17,6 +18,7 @@ CORRECTIONS = (
         " warning, and so may have status 200 instead of 204",
         action="",
         reason="safety",
+        wider_access="",
         check="the requests that you send",
     ),
 )

@@ -9,6 +9,7 @@ CORRECTIONS = (
         " was ignored, so the rule applied to every object. An unknown field causes a warning",
         action="Check the spelling of `resourceNames` in each role, and revoke the leases of those where it differs",
         reason="security",
+        wider_access="",
         check="the objects that your applications use",
     ),
     Correction(
@@ -17,6 +18,7 @@ CORRECTIONS = (
         " with 0 instead of 2. Rules and namespace selectors in JSON may contain tabs, which are stored as spaces",
         action="",
         reason="Vault",
+        wider_access="",
         check="the statuses that your scripts expect",
     ),
     Correction(
@@ -27,6 +29,7 @@ CORRECTIONS = (
         " The role used to return the previous account's password",
         action="Move or create an account before you write its `dn` to a static role",
         reason="safety",
+        wider_access="",
         check="the accounts in your directory",
     ),
     Correction(
@@ -38,6 +41,7 @@ CORRECTIONS = (
         action="List only writable servers in the `url` of an `ldap` secrets engine. If it had a replica, delete the"
         " dynamic accounts that have no lease, rotate the static roles, and check each library account out and in",
         reason="security",
+        wider_access="",
         check="the servers of your directory",
     ),
 )

@@ -11,6 +11,7 @@ CORRECTIONS = (
         " only the methods that the login requires",
         action="Enroll in other methods with `generate` or `admin-generate`",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         change="A method cannot be deleted while an enforcement in a child namespace uses it",
         action="Delete the enforcement first",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -25,6 +27,7 @@ CORRECTIONS = (
         change="An approval counts only while the approver is in the factor's group",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -32,6 +35,7 @@ CORRECTIONS = (
         change="A factor that controls `sudo` is enforced. One that controls starting a rekey also covers canceling it",
         action="Check that such factors have approvers",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -39,6 +43,7 @@ CORRECTIONS = (
         change="An approved write runs once. Unwrapping it with an unknown outcome uses up the approval",
         action="After HTTP 504, check whether the write took effect",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -46,6 +51,7 @@ CORRECTIONS = (
         change="While wrong codes cannot be counted, a correct code gets HTTP 503 too, not the request's own error",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -53,6 +59,7 @@ CORRECTIONS = (
         change="Logging out ends the login of every tab, and a login reaches every tab that is logged out",
         action="Use a browser profile for each identity",
         reason="security",
+        wider_access="A logged-out tab of the same browser profile gets the login",
         check="your clients and scripts",
     ),
     Correction(
@@ -60,6 +67,7 @@ CORRECTIONS = (
         change="A missing code is reported even if another code is wrong",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

@@ -10,6 +10,7 @@ CORRECTIONS = (
         " until then. A missing seal or node list makes the node wait instead of exit",
         action="Allow 30 s more for a new cluster to become ready",
         reason="safety",
+        wider_access="",
         check="your installation scripts",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " check `join_list`, in `status`, `diagnose` and `HoldfastCheckFailing`",
         action="List all members in its `cluster.retry_join`, or remove the section",
         reason="safety",
+        wider_access="",
         check="each member's configuration",
     ),
     Correction(
@@ -26,6 +28,7 @@ CORRECTIONS = (
         " becomes another number",
         action="Write numbers in plain decimal form, and check what such requests have stored",
         reason="safety",
+        wider_access="",
         check="each member's configuration",
     ),
 )

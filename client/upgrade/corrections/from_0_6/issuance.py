@@ -10,6 +10,7 @@ CORRECTIONS = (
         " it. In Vault mode, it certifies the last of several common names or serial numbers, not the first",
         action="",
         reason="Vault",
+        wider_access="Such a CSR gets a certificate, without the omitted names",
         check="your clients and scripts",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " version kept the old key, although the policy reported the new type",
         action="If clients pin the key, set `key_type` and `key_bits` back before the next renewal",
         reason="security",
+        wider_access="",
         check=reused_keys_of_another_type,
     ),
 )

@@ -10,6 +10,7 @@ CORRECTIONS = (
         " destroy or revive a key or a generated secret of the new primary is blocked",
         action="Recover a colliding key with `-recover-as`, and repeat other blocked changes at the primary",
         reason="safety",
+        wider_access="",
         check="your failover procedure",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " and lists that connection as blocked, unless only the unsent database or LDAP password logs in",
         action="If the primary's does not work, run `unsent apply -force PATH/use-unsent`",
         reason="safety",
+        wider_access="",
         check="your failover procedure",
     ),
     Correction(
@@ -26,6 +28,7 @@ CORRECTIONS = (
         " revived. `attention` has an item until they are resolved",
         action="After a restore, run the repair with `-adopt-keys` and `-retire-revived`, or with `-keep-restored`",
         reason="safety",
+        wider_access="An operator who may run the repair can recover keys from after the snapshot",
         check="your restore procedure",
     ),
     Correction(
@@ -34,6 +37,7 @@ CORRECTIONS = (
         " and exits with 2, because no login confirms it",
         action="Rotate the credential, or test it yourself and use `-dismiss`",
         reason="safety",
+        wider_access="",
         check="your restore procedure",
     ),
 )

@@ -9,6 +9,7 @@ CORRECTIONS = (
         " version id. It used to undo that write. A deleted pending version no longer becomes current",
         action="",
         reason="safety",
+        wider_access="",
         check="when your clients write",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " A function that does not move `AWSCURRENT` is retried with backoff",
         action="Expect the rotations that `attention` lists as not finished to resume",
         reason="safety",
+        wider_access="",
         check="when your clients write",
     ),
     Correction(
@@ -29,6 +31,7 @@ CORRECTIONS = (
         action="Grant `NAME` what only `NAME_clone` has and your application needs. Check that the rotator's"
         " administrator may grant the privileges and roles of `NAME`, because the rotation otherwise fails",
         reason="security",
+        wider_access="`NAME_clone` gets the roles and the column and routine privileges of `NAME`",
         check="the privileges in your databases",
     ),
     Correction(
@@ -37,6 +40,7 @@ CORRECTIONS = (
         " `NAME`. Applications did not find their tables as the clone",
         action="Change settings on `NAME`. Move any tables that the clone created in the wrong schema",
         reason="safety",
+        wider_access="",
         check="the settings in your databases",
     ),
     Correction(
@@ -46,6 +50,7 @@ CORRECTIONS = (
         " that is copied or moved from a version 1 mount follows the new mount's `max_versions` instead of getting 10",
         action="",
         reason="safety",
+        wider_access="",
         check="the requests that you send",
     ),
     Correction(
@@ -55,6 +60,7 @@ CORRECTIONS = (
         " 1 secret as unchanged after a copy or move has replaced it",
         action="",
         reason="safety",
+        wider_access="",
         check="the requests that you send",
     ),
 )

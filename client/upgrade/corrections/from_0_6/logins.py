@@ -10,6 +10,7 @@ CORRECTIONS = (
         " renewed if that tag is denied. **Another tag on the instance lifted both restrictions**",
         action="Revoke the tokens that instances got before their tags were replaced",
         reason="security",
+        wider_access="",
         check="the tags of your instances",
     ),
     Correction(
@@ -17,6 +18,7 @@ CORRECTIONS = (
         change="A `read_timeout` above 10 seconds applies, within the login's deadline",
         action="",
         reason="Vault",
+        wider_access="",
         check="your RADIUS server",
     ),
     Correction(
@@ -27,6 +29,7 @@ CORRECTIONS = (
         action="At feature level 6, set `reauthenticate_on_renewal=true`, unless logins use one-time passwords or a"
         " second factor",
         reason="security",
+        wider_access="",
         check=mounts("auth/radius"),
     ),
     Correction(
@@ -37,6 +40,7 @@ CORRECTIONS = (
         action="Revoke the tokens of former members, and all periodic ones: tokens from before the upgrade still renew"
         " without the check",
         reason="security",
+        wider_access="Whoever can decrypt the storage can read the stored access tokens",
         check=mounts("auth/github"),
     ),
     Correction(
@@ -44,6 +48,7 @@ CORRECTIONS = (
         change="While the primary is unreachable, a known instance can renew its tokens and log in with its nonce",
         action="",
         reason="safety",
+        wider_access="A known instance gets and renews tokens while the primary is unreachable",
         check="the outages of your primary",
     ),
     Correction(
@@ -51,6 +56,7 @@ CORRECTIONS = (
         change="A login that GitHub throttles gets a 5xx status. It was rejected as if its token were invalid",
         action="",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -60,6 +66,7 @@ CORRECTIONS = (
         action="Check the user in the metadata of each agent's token, and revoke the tokens of other users. To use the"
         " ticket cache, remove `keytab_path`. Correct or remove a `username` or `realm` that names another principal",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -68,6 +75,7 @@ CORRECTIONS = (
         " custom secret ID can be registered again at once",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

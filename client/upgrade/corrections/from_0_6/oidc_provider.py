@@ -32,6 +32,7 @@ CORRECTIONS = (
         " an upgraded cluster that needs one",
         action="Set [the issuer](../auth-methods/oidc-provider.md#the-issuer) to the cluster's address",
         reason="safety",
+        wider_access="",
         check=find_node_issuers,
         differences=(
             Difference(request=_DIAGNOSTICS, field=r"data\.findings(\.\*)?"),
@@ -48,13 +49,13 @@ CORRECTIONS = (
         change="The page offers every login method of the web UI, and needs the same browsers. It honors `prompt`",
         action="Restrict a client's users with `assignments`, and update scripts that fill in the form",
         reason="Vault",
+        wider_access="Users of the other login methods can log in to clients. Anyone can test a client's redirect URI,"
+        " and read whether the provider keeps sessions",
         check="your clients and scripts",
         differences=(
             Difference(
                 request=r"(GET|holdfast read) identity/oidc/provider/[^/]+/login-options",
                 field=r"status|exit_code|X-Holdfast-Error\.reason",
-                wider_access="The login page has no token. Anyone can test a client's redirect URI at this new route,"
-                " and read whether the provider keeps sessions",
             ),
         ),
     ),

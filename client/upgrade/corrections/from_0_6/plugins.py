@@ -8,6 +8,7 @@ CORRECTIONS = (
         change="A reload waits up to 8 s for its mounts' plugins to start, and warns about those that do not",
         action="",
         reason="safety",
+        wider_access="",
         check="the requests that you send",
     ),
     Correction(
@@ -16,6 +17,7 @@ CORRECTIONS = (
         " have status 200 instead of 204",
         action="",
         reason="safety",
+        wider_access="",
         check="the requests that you send",
     ),
     Correction(
@@ -24,6 +26,7 @@ CORRECTIONS = (
         " them, which could leave a credential without a lease",
         action="If the log has `database_user_unknown` or `plugin_secret_not_revoked`, delete those credentials",
         reason="safety",
+        wider_access="",
         check="the credentials in your plugins' external systems",
     ),
     Correction(
@@ -32,6 +35,7 @@ CORRECTIONS = (
         " used to keep running",
         action="",
         reason="safety",
+        wider_access="",
         check="the requests that you send",
     ),
     Correction(
@@ -40,6 +44,7 @@ CORRECTIONS = (
         " it. The revocation used to fail",
         action="",
         reason="security",
+        wider_access="",
         check="which plugin versions issued your leases",
     ),
 )

@@ -21,6 +21,7 @@ CORRECTIONS = (
         " instance runs in one of them",
         action="Add the account's project to `bound_projects`, or use a `gce` role",
         reason="security",
+        wider_access="",
         check=find_project_roles,
     ),
     Correction(
@@ -29,6 +30,7 @@ CORRECTIONS = (
         " with it",
         action="Use the TTL in the response, not the requested one",
         reason="safety",
+        wider_access="",
         check="the limits of your providers",
     ),
     Correction(
@@ -37,6 +39,7 @@ CORRECTIONS = (
         " grants the role in Compute Engine. It used to grant it on the Pub/Sub snapshot with that name",
         action="Write such bindings again",
         reason="security",
+        wider_access="The account gets the role on the disk snapshot that the binding names",
         check="the bindings of your rolesets and static accounts",
     ),
     Correction(
@@ -45,6 +48,7 @@ CORRECTIONS = (
         " `vault_session_names` on `aws` roles. Existing roles do not change",
         action="",
         reason="Vault",
+        wider_access="An imported role admits the identities that Vault's matching admits",
         check="your next import",
     ),
 )

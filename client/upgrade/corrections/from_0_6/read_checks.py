@@ -10,6 +10,7 @@ CORRECTIONS = (
         change="A watch on a secret ends, or is rejected, if its token cannot decrypt the current version",
         action="Grant the right to decrypt, or watch the folder",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         " secret whose last read was rejected",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -26,6 +28,7 @@ CORRECTIONS = (
         " status 200 instead of 204. `operator diagnose` reports such a rule",
         action="Add `list`, `subscribe` and `subscribe_event_types` to the rule",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -34,6 +37,7 @@ CORRECTIONS = (
         " decides the list",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

@@ -12,6 +12,7 @@ CORRECTIONS = (
         " found and its `aws`, `kubernetes`, `ldap` or `rabbitmq` mount now uses another server or account",
         action="Correct `deletion_ldif`. Delete such credentials yourself, and then force their revocation",
         reason="security",
+        wider_access="",
         check=mounts("ldap"),
     ),
     Correction(
@@ -20,6 +21,7 @@ CORRECTIONS = (
         " mount does not delete an existing role or binding of the generated name",
         action="Add a random part to `username_template`",
         reason="safety",
+        wider_access="",
         check="the `username_template` of each `rabbitmq` engine",
     ),
     Correction(
@@ -27,6 +29,7 @@ CORRECTIONS = (
         change="A revoked IAM user is deleted with its console password, MFA devices and other credentials",
         action="Let the engine list and delete those, if your users get them",
         reason="security",
+        wider_access="",
         check="the IAM policy of each `aws` engine",
     ),
     Correction(
@@ -34,6 +37,7 @@ CORRECTIONS = (
         change="From feature level 6, a `gcp` static account does not revoke a role that existed before it named it",
         action="Revoke such roles yourself",
         reason="safety",
+        wider_access="The account keeps the roles that it had before",
         check="your scripts that delete static accounts",
     ),
 )

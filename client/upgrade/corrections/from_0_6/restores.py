@@ -9,6 +9,7 @@ CORRECTIONS = (
         " one, and a pending root password or KV value is only tested. An HTTP rotator's rotation stops",
         action="After a restore, repeat the root and KV rotations that the snapshot had not finished",
         reason="security",
+        wider_access="",
         check="your restore procedure",
     ),
     Correction(
@@ -17,6 +18,7 @@ CORRECTIONS = (
         " setting it. It exits with 2 if the login cannot be tested or the rotation fails",
         action="Let these accounts log in from the nodes, or test them yourself and use `-dismiss`",
         reason="security",
+        wider_access="",
         check="your restore procedure",
     ),
 )

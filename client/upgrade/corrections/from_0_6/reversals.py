@@ -43,6 +43,7 @@ CORRECTIONS = (
         action="[Repair the transformations](../secrets-engines/transform.md#unsafe-transformations) that `operator"
         " attention` lists after the upgrade",
         reason="safety",
+        wider_access="",
         check=find_doubtful_transformations,
     ),
     Correction(
@@ -51,6 +52,7 @@ CORRECTIONS = (
         " values. With `tweak_source=generated`, `decode` rejects a missing tweak",
         action="Use another transformation; see [Change a template](../secrets-engines/transform.md#change-a-template)",
         reason="safety",
+        wider_access="",
         check=_CLIENTS,
         differences=(
             Difference(
@@ -67,13 +69,13 @@ CORRECTIONS = (
         " `expiration`, it warns if tokens with an expiration time remain",
         action="Repeat earlier deletions with `expiration=any`",
         reason="safety",
+        wider_access="A caller who may delete a value's tokens can do so for every kind of token",
         check=_CLIENTS,
         differences=(
             Difference(
                 request=f"{_DELETE}transform/tokenized/.*",
                 field=f"{_OUTCOME}|warnings",
                 after="20[04]|0|.*expiration=any.*",
-                wider_access="A caller who may delete a value's tokens can do so for every kind of token",
             ),
         ),
     ),
@@ -83,6 +85,7 @@ CORRECTIONS = (
         " `verification_ttl` is shorter",
         action="To withdraw a key pair sooner, send `verification_ttl` with `rotate`",
         reason="safety",
+        wider_access="A token of a rotated key pair verifies until it expires",
         check=find_long_lived_tokens,
     ),
     Correction(
@@ -90,6 +93,7 @@ CORRECTIONS = (
         change="Changing `identity/oidc/key/default` before its first use keeps `allowed_client_ids=*`",
         action="To restrict the key, send `allowed_client_ids`",
         reason="Vault",
+        wider_access="Every role and client can use the changed key",
         check=_CLIENTS,
     ),
     Correction(
@@ -98,6 +102,7 @@ CORRECTIONS = (
         " HSM key. Removing a mount or namespace warns of the keys that stay in the HSM, with status 200",
         action="Check that the ciphertexts of your RSA keys in an HSM decrypt",
         reason="safety",
+        wider_access="",
         check=_CLIENTS,
     ),
     Correction(
@@ -106,6 +111,7 @@ CORRECTIONS = (
         " and a batch item whose result would not fit is rejected. `RSA1_5` rejects an OAEP ciphertext",
         action="",
         reason="safety",
+        wider_access="",
         check=_CLIENTS,
     ),
     Correction(
@@ -115,6 +121,7 @@ CORRECTIONS = (
         " importing another private key after a public key",
         action="Import a TOTP key again if its codes are wrong",
         reason="Vault",
+        wider_access="In Vault mode, a caller who may import versions can add another private key after a public key",
         check=_CLIENTS,
         differences=(
             Difference(request="(GET|holdfast read) totp/(keys|code)/.*", field="data.(algorithm|digits|period|code)"),

@@ -11,6 +11,7 @@ CORRECTIONS = (
         " `seal.quorum_loss_grace` it rejects requests, including stale reads, with `NO_LEADER` instead of `SEALED`",
         action="Alert on `holdfast_ready` as well as on `holdfast_sealed`",
         reason="safety",
+        wider_access="Such a node keeps its keys in memory",
         check="your clients and scripts",
     ),
     Correction(
@@ -18,6 +19,7 @@ CORRECTIONS = (
         change="Members report a differing `raft.leader_lease`, and a join copies it",
         action="Give all nodes the same value",
         reason="safety",
+        wider_access="",
         check="each member's configuration",
     ),
 )

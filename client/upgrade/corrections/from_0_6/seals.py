@@ -29,6 +29,7 @@ CORRECTIONS = (
         action="Keep the old key enabled. After raising the level, run `holdfast operator seal-provider apply NAME`, or"
         " correct the files",
         reason="safety",
+        wider_access="",
         check=find_differing_seals,
     ),
     Correction(
@@ -36,6 +37,7 @@ CORRECTIONS = (
         change="From feature level 6, an unchanged file no longer adds a provider again after `seal-provider remove`",
         action="To get a new wrap, run `holdfast operator seal-provider apply NAME` instead",
         reason="safety",
+        wider_access="",
         check="your scripts that remove a declared seal provider",
     ),
     Correction(
@@ -44,6 +46,7 @@ CORRECTIONS = (
         " `backup`. Deleting `sys/rekey/backup` no longer deletes them",
         action="To stop storing them, delete `sys/rekey/stored-keys`",
         reason="safety",
+        wider_access="Whoever may read the stored keys gets them after every such rekey, encrypted for their holders",
         check="your rekey procedure",
     ),
 )

@@ -33,6 +33,7 @@ CORRECTIONS = (
         " [`local_aliases=true`](../concepts/identity.md#local-auth-mounts). Scripts must then look up and disable a"
         " user's entity in each cluster",
         reason="security",
+        wider_access="",
         check=find_local_auth_mounts,
     ),
     Correction(
@@ -40,6 +41,7 @@ CORRECTIONS = (
         change="A member leaves such a group at its next login or renewal, instead of keeping the group's policies",
         action="Give the group an alias if its members should stay, and otherwise delete it",
         reason="security",
+        wider_access="",
         check=find_groups_without_alias,
     ),
     Correction(
@@ -49,6 +51,7 @@ CORRECTIONS = (
         action="After earlier renames and merges, add the current name to the `Deny` statements that have the old one."
         " To end a denial, edit the statement",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -56,6 +59,7 @@ CORRECTIONS = (
         change="`operator diagnose` reports a rule with this path segment, and writing one over gRPC returns a warning",
         action="`+` is not a wildcard here: write one rule for each path",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -63,6 +67,7 @@ CORRECTIONS = (
         change="Their tokens can look up mounts and capabilities, which `vault kv` and the web UI need",
         action="",
         reason="safety",
+        wider_access="These tokens can see their mounts and capabilities",
         check="your clients and scripts",
     ),
     Correction(
@@ -70,6 +75,7 @@ CORRECTIONS = (
         change="A wider rule inside the mount is copied too, limited to the addresses that the new path allows",
         action="",
         reason="safety",
+        wider_access="The addresses of the exception keep their access after the move",
         check="your clients and scripts",
     ),
     Correction(
@@ -77,6 +83,7 @@ CORRECTIONS = (
         change="A new `rate`, `interval` or `block_interval` restarts the count and releases blocked clients",
         action="",
         reason="Vault",
+        wider_access="Blocked clients can send requests again",
         check="your clients and scripts",
     ),
     Correction(
@@ -85,6 +92,7 @@ CORRECTIONS = (
         " that is moved to its path, instead of admitting too many",
         action="",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(
@@ -92,6 +100,7 @@ CORRECTIONS = (
         change="Enabling versioning copies exceptions and rules on names such as `config` to the new paths, or fails",
         action="Check [the rules](../concepts/network-rules.md) of mounts that were upgraded from version 1",
         reason="security",
+        wider_access="The addresses of an exception keep their access at the new paths",
         check="your clients and scripts",
     ),
 )

@@ -58,6 +58,7 @@ CORRECTIONS = (
         " Existing duplicates keep working, and `operator attention` lists them",
         action="After the upgrade, [replace these versions](duplicate-keys.md), unless they are deliberate copies",
         reason="security",
+        wider_access="",
         check=find_duplicate_keys,
     ),
     Correction(
@@ -65,6 +66,7 @@ CORRECTIONS = (
         change="Any RSA transit key that rotated automatically may share a version with a key that no longer has it",
         action="Unless the key never rotated automatically, [treat it as a duplicate](duplicate-keys.md)",
         reason="security",
+        wider_access="",
         check=find_rotated_keys,
     ),
     Correction(
@@ -73,6 +75,7 @@ CORRECTIONS = (
         " its plaintext",
         action="If you repeated a conversion to OAEP, check the converted values",
         reason="safety",
+        wider_access="",
         check="your clients and scripts",
     ),
 )

@@ -11,6 +11,7 @@ CORRECTIONS = (
         " empty string. An upgraded cluster keeps it until you set `omit_unset` in `sys/config/vault-mode`",
         action="Treat a missing `listing_visibility` as `hidden`, or set `omit_unset=false`",
         reason="Vault",
+        wider_access="",
         check="your clients and scripts",
         differences=(
             Difference(

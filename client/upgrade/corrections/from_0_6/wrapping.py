@@ -10,6 +10,7 @@ CORRECTIONS = (
         change="`revoke-prefix` and `revoke-force` also revoke the wrapping tokens that were issued under the prefix",
         action="",
         reason="security",
+        wider_access="",
         check="your clients and scripts",
     ),
 )
