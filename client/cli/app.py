@@ -391,6 +391,8 @@ class _Common(click.Command):
             raise
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        if isinstance(self, click.Group):
+            self.format_commands(ctx, formatter)
         own: list[tuple[str, str]] = []
         common: list[tuple[str, str]] = []
         for parameter in self.get_params(ctx):
@@ -401,8 +403,6 @@ class _Common(click.Command):
             if records:
                 with formatter.section(title):
                     formatter.write_dl(records)
-        if isinstance(self, click.Group):
-            self.format_commands(ctx, formatter)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem[str]]:
         """Complete subcommands or, after a dash, flags in Vault's style: `-field=`."""
@@ -451,12 +451,12 @@ class Group(_Common, click.Group):
         """Resolve the first argument to a subcommand. The error for an unknown name suggests similar commands."""
         name = args[0]
         if not ctx.resilient_parsing and not name.startswith("-") and self.part(name) is None:
-            from difflib import get_close_matches
+            from holdfast.client.cli.alternatives import find_alternative, find_similar
 
-            root = ctx.find_root()
-            assert isinstance(root.command, Group)
-            suggestions = [f"{root.info_name} {line}" for line in root.command.find_command_lines(name)]
-            suggestions += [f"{ctx.command_path} {near}" for near in get_close_matches(name, self.list_commands(ctx))]
+            if advice := find_alternative([*ctx.command_path.split()[1:], *args[:2]]):
+                ctx.fail(f"No such command '{name}'. {advice}")
+            related = [*self.find_command_lines(name), *find_similar(name, self.list_commands(ctx))]
+            suggestions = [f"{ctx.command_path} {line}" for line in related]
             hint = f" Did you mean `{'` or `'.join(suggestions[:3])}`?" if suggestions else ""
             ctx.fail(f"No such command '{name}'.{hint}")
         return super().resolve_command(ctx, args)

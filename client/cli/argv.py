@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import click
 
@@ -25,10 +25,12 @@ class Vocabulary:
 
     valued: flags that take a value.
     switches: boolean flags, each mapped to its negation if it has one.
+    verbatim: the number of trailing arguments that the command passes to another program.
     """
 
     valued: frozenset[str]
     switches: dict[str, str]
+    verbatim: int = 0
 
     @classmethod
     def of(cls, command: click.Command) -> Vocabulary:
@@ -41,12 +43,16 @@ class Vocabulary:
         vocabulary = cls._with(_options(command))
         remaining = iter(arguments)
         for argument in remaining:
-            if argument == "--" or not isinstance(command, click.Group):
+            if argument == "--":
                 break
             if (flag := _flag(argument, vocabulary)) is not None:
                 if vocabulary.takes_next(flag):
                     next(remaining, None)
                 continue
+            if not isinstance(command, click.Group):
+                if command.context_settings.get("allow_interspersed_args", True):
+                    break
+                return replace(vocabulary, verbatim=len(list(remaining)))
             subcommand = command.get_command(click.Context(command), argument)
             if subcommand is None:
                 break
@@ -92,7 +98,8 @@ def _options(command: click.Command, *, below: bool = False) -> Iterable[click.O
 def normalize(arguments: Sequence[str], vocabulary: Vocabulary) -> list[str]:
     """Return `arguments` with two dashes on long flags and no values on boolean flags."""
     result: list[str] = []
-    remaining = iter(arguments)
+    end = len(arguments) - vocabulary.verbatim
+    remaining = iter(arguments[:end])
     for argument in remaining:
         if argument == "--":
             result.append(argument)
@@ -105,7 +112,7 @@ def normalize(arguments: Sequence[str], vocabulary: Vocabulary) -> list[str]:
         result.extend(flag)
         if vocabulary.takes_next(flag):
             result.extend(value for value in [next(remaining, None)] if value is not None)
-    return result
+    return [*result, *arguments[end:]]
 
 
 def _flag(argument: str, vocabulary: Vocabulary) -> list[str] | None:

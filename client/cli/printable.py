@@ -21,6 +21,7 @@ _LOCAL = (
     "migrate vault",
     "migrate vault-snapshot",
     "migrate verify",
+    "monitor",
     "operator drill",
     "operator raft recover apply",
     "operator raft recover inspect",
@@ -31,6 +32,7 @@ _LOCAL = (
     "run",
     "scan",
     "server",
+    "ssh",
 )
 """Commands that work on this machine or with another system, or that send many requests."""
 

@@ -338,6 +338,19 @@ def test_misplaced_or_mistyped_command_gets_suggestion(command: Holdfast, line: 
     assert f"Did you mean {meant}" in told.err
 
 
+@pytest.mark.parametrize("line", ["pki health-check pki", "kv import .env", "user add", "token restore", "lease get"])
+def test_unrelated_command_is_not_suggested(command: Holdfast, line: str) -> None:
+    assert "Did you mean" not in command(*line.split()).err
+
+
+def test_help_lists_commands_before_options(command: Holdfast) -> None:
+    assert [line for line in command("-help").out.splitlines() if line.endswith(":") and line[0] != " "] == [
+        "Commands:",
+        "Options:",
+        "Global options:",
+    ]
+
+
 def test_non_policy_rejection_has_no_policy_hint() -> None:
     assert next_step(errors.PermissionDenied("permission denied: this code was taken already")) == ""
     assert (
