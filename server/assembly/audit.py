@@ -34,5 +34,7 @@ def build_audit(base: BaseParts, consensus: ConsensusParts, host: Host) -> Audit
     )
     consensus.raft.test_audit = auditing.fitness.test_members
     disk = host.watch_disk(config, base.stores, auditing, consensus.instrumented)
+    disk.set_impaired = auditing.successors.set_impaired
+    consensus.clock_sync.set_impaired = auditing.successors.set_impaired
     base.metrics.watch_disk(lambda: disk.available_bytes)
     return AuditParts(auditing=auditing, disk=disk)

@@ -22,6 +22,7 @@ from holdfast.proto.errors import HoldfastError
 from holdfast.server.audit.fitness import AuditFitness
 from holdfast.server.audit.search import SearchPeers
 from holdfast.server.audit.settings import DeviceSettings
+from holdfast.server.audit.successor_check import SuccessorCheck
 from holdfast.server.members.forwarding import call_member
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
@@ -87,6 +88,13 @@ class Auditing:
             runtime=runtime,
             calls=calls,
         )
+        self.successors = SuccessorCheck(
+            devices=self.devices,
+            consensus=consensus,
+            barrier=barrier,
+            runtime=runtime,
+            calls=calls,
+        )
         self._first_entry: asyncio.Task[None] | None = None
         self._tasks = BackgroundTasks()
 
@@ -125,6 +133,7 @@ class Auditing:
     async def stop(self) -> None:
         """Wait for pending audit events, then close the audit devices. A device that hangs is left open."""
         await self.fitness.stop()
+        await self.successors.stop()
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 while self._tasks:

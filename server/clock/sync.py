@@ -105,6 +105,8 @@ class ClockSync(Collector):
         self._set_ttls: Callable[[tuple[int, int]], None] = lambda _ttls_s: None
         self.round_trip_ms = 0
         """How long the last reading of the leader's clock took; 0 on the leader."""
+        self.set_impaired = consensus.set_impaired
+        """Receives the state of the clock after each step."""
         calls.serve(CALL, self._serve)
         consensus.on_role_change(lambda _status: self._role_changed())
 
@@ -201,7 +203,7 @@ class ClockSync(Collector):
             self._judge_own_clock(leader_id)
         elif leader_id:
             pause_s = await self._read(leader_id)
-        self._consensus.set_impaired(Impairment.CLOCK_SKEWED, is_impaired=self._disagreements >= DISAGREEMENTS_MIN)
+        self.set_impaired(Impairment.CLOCK_SKEWED, is_impaired=self._disagreements >= DISAGREEMENTS_MIN)
         return pause_s
 
     def _decide(self) -> None:

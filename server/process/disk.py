@@ -98,6 +98,8 @@ class DiskWatch:
         self._folders = folders
         self._consensus = consensus
         self._room = DiskRoom(node_id)
+        self.set_impaired = consensus.set_impaired
+        """Receives the state of the disk space after each step."""
 
     @property
     def available_bytes(self) -> int:
@@ -117,7 +119,7 @@ class DiskWatch:
                 free_bytes=available_bytes + reserve_bytes,
                 reserve_bytes=reserve_bytes,
             )
-        self._consensus.set_impaired(Impairment.DISK_LOW, is_impaired=low)
+        self.set_impaired(Impairment.DISK_LOW, is_impaired=low)
         return LOOK_S if low or available_bytes >= reserve_bytes else LOOK_NEAR_S
 
     def check_here(self) -> None:

@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 from support.virtual.handover_simulation import (
+    HANDOVER_S,
     Case,
     HandoverWorld,
+    Impair,
     fail_audit,
     fill_disk,
     run_case,
@@ -14,6 +16,8 @@ from support.virtual.handover_simulation import (
     skew_clock,
     slow_down_disk,
 )
+
+from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker
 
 SAMPLE = (
     Case(fail_audit, skew_clock, (0, 1, 2), None),
@@ -26,6 +30,35 @@ SAMPLE = (
 @pytest.mark.parametrize("case", SAMPLE, ids=str)
 def test_healthy_node_leads_and_stays(case: Case) -> None:
     result = run_case(case)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.parametrize(
+    ("of_leader", "hangs"),
+    [
+        (fill_disk, True),
+        pytest.param(skew_clock, False, marks=pytest.mark.exhaustive),
+        pytest.param(slow_down_disk, False, marks=pytest.mark.exhaustive),
+    ],
+)
+def test_idle_voter_that_cannot_audit_is_passed_over(
+    of_leader: Impair, hangs: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(AuditBroker.__init__.__kwdefaults__, "deadline_s", DEVICE_DEADLINE_S)
+
+    async def scenario(world: HandoverWorld) -> None:
+        leader, idle, healthy = world.clusters
+        await world.start_with(None)
+        await world.elect(leader)
+        term = leader.running_node().consensus.raft.status().term
+        world.does_audit_hang = hangs
+        await fail_audit(world, idle)
+        await of_leader(world, leader)
+        await world.serve(healthy, HANDOVER_S)
+        assert world.leader() is healthy
+        assert healthy.running_node().consensus.raft.status().term == term + 1
+
+    result = run_scenario(scenario, is_mixed=False)
     assert not result.violation, result.report()
 
 

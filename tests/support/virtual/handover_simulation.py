@@ -46,11 +46,14 @@ class HandoverWorld(StallWorld):
     def __init__(self, seed: int, folder: Path, trace: Trace) -> None:
         super().__init__(seed, folder, trace, size=3)
         self.unaudited: set[str] = set()
+        self.does_audit_hang = False
         self.receiver = Receiver("memory")
         self.receiver.write = self._record
 
     async def _record(self, entry: bytes) -> None:
         if json.loads(entry)["node_id"] in self.unaudited:
+            if self.does_audit_hang:
+                await asyncio.Event().wait()
             raise ConnectionResetError
 
     async def start_with(self, outdated: Cluster | None) -> None:
@@ -107,8 +110,11 @@ async def fill_disk(_world: HandoverWorld, node: Cluster) -> None:
     """Simulated nodes measure no disk. The last release's disk check also transfers the leadership, so it runs."""
     consensus = node.running_node().consensus.instrumented
     if releases.runs(node, current):
-        report = partial(consensus.set_impaired, Impairment.DISK_LOW, is_impaired=True)
-        await node.run(asyncio.to_thread(report))
+
+        async def report() -> None:
+            node.running_node().audit.disk.set_impaired(Impairment.DISK_LOW, is_impaired=True)
+
+        await node.run(report())
         return
     watch = released(DiskWatch)(None, 100, node_id=node.name, folders=list, consensus=consensus)
     watch._measure = lambda _folders: (-1, 100, node.folder)
