@@ -35,7 +35,7 @@ from holdfast.cluster.seal.providers.contract import (
     ProviderType,
 )
 from holdfast.cluster.seal.providers.credentials import Credentials
-from holdfast.cluster.seal.providers.declarations import list_routes
+from holdfast.cluster.seal.providers.declarations import differs_only_in_location, list_routes
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.records import (
     PRIORITY_MAX,
@@ -281,10 +281,19 @@ class ProviderWraps:
             try:
                 wrapping_key, sealed_key = await self._sealed_key(record.parameters, binding)
             except ProviderError as error:
-                raise _rejected(record.name, error) from None
+                raise _rejected(record.name, error, self._advise_on_location(record)) from None
             wrap = envelope.seal(root_key, wrapping_key, sealed_key, binding, self._runtime.random_bytes)
             renewed.append(msgspec.structs.replace(record, wrap=wrap))
         return Renewal((_put(ProviderList(tuple(renewed))),), checks)
+
+    def _advise_on_location(self, record: ProviderRecord) -> str:
+        declaration = self.declarations.get(record.name)
+        if declaration is None or not differs_only_in_location(declaration, record):
+            return ""
+        return (
+            ". A rotation uses the key's stored location, but the leader's file names another: run `holdfast operator"
+            f" seal-provider apply {record.name}` to store that one, then retry"
+        )
 
     def keep(self, providers: ProviderList) -> None:
         """Discard the state of providers that are neither stored nor declared."""
@@ -404,9 +413,9 @@ def _shamir_is_built_in() -> InvalidArgument:
     )
 
 
-def _rejected(name: str, error: ProviderError) -> FailedPrecondition:
+def _rejected(name: str, error: ProviderError, advice: str = "") -> FailedPrecondition:
     return FailedPrecondition(
-        f"nothing was changed, because provider {name} failed its test ({error.health.value}): {error.message}",
+        f"nothing was changed, because provider {name} failed its test ({error.health.value}): {error.message}{advice}",
         details={"health": error.health.value},
     )
 

@@ -173,6 +173,24 @@ def test_replicas_of_a_multi_region_key_are_one_key(other: str, is_same: bool) -
     assert not differs_only_in_location(first, record)
 
 
+def test_rotation_after_a_move_to_own_locations_names_the_command() -> None:
+    async def scenario(services: KeyServices, first: Site, second: Site) -> None:
+        for moves in (("north", "south"), ("northwest", "southwest")):
+            for site, region in zip((first, second), moves, strict=True):
+                await services.restart(site, seal=declare("awskms", {"key_id": "old", "region": region}))
+            await settle(first)
+        services.disabled.update(("north", "south"))
+        (leader,) = (site for site in (first, second) if site.cluster.running_node().consensus.raft.leads())
+        wraps = leader.cluster.running_node().keys.sealing.wraps
+        with pytest.raises(FailedPrecondition, match="run `holdfast operator seal-provider apply kms`"):
+            await leader.cluster.run(wraps.renewed(bytes(32)))
+        await first.write(f"{PROVIDER}/apply")
+        await settle(first)
+        await leader.cluster.run(wraps.renewed(bytes(32)))
+
+    run_declared(scenario, declare("awskms", {"key_id": "old", "region": "west"}), 2)
+
+
 def test_own_location_without_the_key_stays_a_difference() -> None:
     async def scenario(services: KeyServices, first: Site, second: Site) -> None:
         services.disabled.add("east")
