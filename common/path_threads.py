@@ -12,10 +12,8 @@ import threading
 from collections import deque
 from collections.abc import Callable, Hashable
 from concurrent.futures import Executor, Future
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from typing import Any, TypeVar
 
 from holdfast.common.clock import elapsed_s
@@ -73,14 +71,6 @@ def call_for_path(key: Hashable, function: Callable[[], T], timeout_s: float = S
     except TimeoutError:
         call.cancel()
         raise TimeoutError("the file system does not respond") from None
-
-
-def probe_file(name: str) -> None:
-    """Return once a regular file can be read, or fails. A share that hangs may still answer `stat` from its cache."""
-    with suppress(OSError):
-        if Path(name).is_file():
-            with Path(name).open("rb", buffering=0) as file:
-                file.read(1)
 
 
 class _OneCall(Executor):

@@ -202,8 +202,8 @@ class Listener:
 
         Raises OSError, and changes nothing, if the certificate cannot be used.
         """
-        if self._server is not None:
-            self._server.tls_context = self._create_tls_context()
+        if self._server is not None and self._settings.uses_tls:
+            self._server.tls_context = tls.reload_context(self._settings, self._cert_file, self._key_file)
 
     def close(self) -> None:
         """Stop accepting connections and tell clients to reconnect elsewhere. Calls in progress continue."""

@@ -378,6 +378,16 @@ def outbound_proxy(config: NodeConfig) -> Proxy | None:
         raise ValueError(f"HTTPS_PROXY or HTTP_PROXY: the {error}") from None
 
 
+def list_tls_files(config: NodeConfig) -> list[str]:
+    """Return the certificates, keys and CA files of all ports."""
+    names = []
+    for tls in (config.cluster.tls, config.api.tls):
+        names += [tls.cert_file, tls.key_file, tls.ca_file]
+    for listener in client_listeners(config).values():
+        names += [listener.tls_cert_file, listener.tls_key_file, listener.tls_client_ca_file]
+    return list(dict.fromkeys(filter(None, names)))
+
+
 def client_listeners(config: NodeConfig) -> dict[str, ListenerConfig]:
     """Return every client listener, with its certificate files filled in, by the field name of its address."""
     api, replace = config.api, msgspec.structs.replace

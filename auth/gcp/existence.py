@@ -18,6 +18,7 @@ from holdfast.auth.common import observations
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.gcp import instances
 from holdfast.auth.gcp.configuration import Config, shared_access_token
+from holdfast.common.path_threads import run_for_path
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import HandlerContext, StorageView
@@ -124,9 +125,13 @@ class Lookups:
         except (LoginRejected, NotAttempted, Rejected) as error:
             raise _CannotLookUp(error) from None
         except Unreachable as error:
-            if self._config.credentials is None and node_identity.google_credentials_file() is None:
+            if self._config.credentials is None and not await _has_credentials_file():
                 raise _CannotLookUp(error) from None  # a node outside Google Cloud has no metadata service
             raise
+
+
+async def _has_credentials_file() -> bool:
+    return await run_for_path("Google credentials file", node_identity.google_credentials_file) is not None
 
 
 def _marker_path(kind: str, scope: str) -> str:

@@ -29,6 +29,7 @@ from holdfast.cluster.peer.session import Judge, Session, SessionOwner, accept_a
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, PeerStats, RateLimitedLog
 from holdfast.cluster.peer.tls import Contexts, Kind, PeerTls, load_contexts, remote_contexts
+from holdfast.common.file_copies import FileCopies, copy_files
 from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -87,7 +88,8 @@ class PeerNetwork:
         self._history = history
         self._limits = limits or PeerLimits()
         self._jitter = jitter or secrets.SystemRandom().random
-        self._contexts = load_contexts(tls, node_id)
+        self._tls_files = FileCopies(tls.paths)
+        self._contexts = load_contexts(tls, node_id, files=self._tls_files)
         self._log = structlog.get_logger("holdfast.peer").bind(node_id=node_id)
         self._quiet = RateLimitedLog(self._log, clock=time.monotonic, interval_s=self._limits.log_interval_s)
         self._counters = Counters()
@@ -191,7 +193,7 @@ class PeerNetwork:
         without any change, if a certificate is unusable.
         """
         if authorities != self._authorities:
-            self._contexts = load_contexts(self._tls, self._node_id, authorities)
+            self._contexts = load_contexts(self._tls, self._node_id, authorities, self._tls_files)
             self._authorities = authorities
             self._incoming.drop_kind(Kind.REMOTE, "trust_changed")
 
@@ -207,12 +209,12 @@ class PeerNetwork:
 
         Raises FailedPrecondition.
         """
-        loaded = self._contexts, remote_contexts(self._tls, authorities)
+        loaded = self._contexts, remote_contexts(self._tls, authorities, self._tls_files)
 
         def contexts() -> Contexts:
             nonlocal loaded
             if loaded[0] is not self._contexts:  # the client outlives a renewal of this node's certificate
-                loaded = self._contexts, remote_contexts(self._tls, authorities)
+                loaded = self._contexts, remote_contexts(self._tls, authorities, self._tls_files)
             return loaded[1]
 
         limits = replace(self._limits, connect_timeout_s=REMOTE_CONNECT_S, handshake_timeout_s=REMOTE_CONNECT_S)
@@ -262,9 +264,12 @@ class PeerNetwork:
     def reload_certificates(self) -> None:
         """Reload the TLS files for new sessions, and begin to close the sessions whose CA is no longer trusted.
 
-        Raise FailedPrecondition, and keep the current certificates, if the files are unusable.
+        Raise FailedPrecondition, and keep the current certificates, if the files are unusable, and TimeoutError if they
+        hang.
         """
-        self._contexts = load_contexts(self._tls, self._node_id, self._authorities)
+        files = copy_files(*self._tls.paths)
+        self._contexts = load_contexts(self._tls, self._node_id, self._authorities, files)
+        self._tls_files = files
         self._log.info("peer_certificates_reloaded", not_after_s=self._contexts.not_after_s)
         self._close_distrusted()
 

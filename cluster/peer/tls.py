@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX
+from holdfast.common.file_copies import FileCopies
 from holdfast.common.network.errors import LookupFailed, failed_step
 from holdfast.proto.errors import FailedPrecondition
 
@@ -58,6 +59,11 @@ class PeerTls:
     key_file: Path
     ca_file: Path
 
+    @property
+    def paths(self) -> tuple[Path, Path, Path]:
+        """All three files."""
+        return self.cert_file, self.key_file, self.ca_file
+
 
 @dataclass(frozen=True)
 class Contexts:
@@ -74,13 +80,15 @@ class Contexts:
     trust_anchors: frozenset[str] = frozenset()
 
 
-def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts:
+def load_contexts(tls: PeerTls, node_id: str, authorities: str = "", files: FileCopies | None = None) -> Contexts:
     """Load the TLS files. `authorities` holds the PEM CA certificates of other clusters whose nodes may call.
 
+    files: their contents; by default they are read now, which blocks.
     Raise FailedPrecondition if a file is unusable or the certificate is not for `node_id`.
     """
+    files = files or FileCopies(tls.paths)
     try:
-        own = x509.load_pem_x509_certificate(tls.cert_file.read_bytes())
+        own = x509.load_pem_x509_certificate(files.read(tls.cert_file))
     except OSError as error:
         raise FailedPrecondition(f"The certificate {tls.cert_file} cannot be read: {error.strerror}.") from None
     except ValueError:
@@ -91,11 +99,11 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts
             f"The certificate {tls.cert_file} was issued to {names!r}, but this node is {node_id!r}. Its"
             " common name must be the node id: issue a certificate for this node, or correct node_id."
         )
-    server = _context(ssl.PROTOCOL_TLS_SERVER, tls)
+    server = _context(ssl.PROTOCOL_TLS_SERVER, tls, files)
     server.num_tickets = 0  # a resumed session could outlive its certificate
     members = (Kind.RAFT, Kind.CALL, Kind.JOIN)
     server.set_alpn_protocols([kind.value for kind in members])
-    remote = _context(ssl.PROTOCOL_TLS_SERVER, tls, authorities) if authorities else None
+    remote = _context(ssl.PROTOCOL_TLS_SERVER, tls, files, authorities) if authorities else None
     if remote is not None:
         remote.set_alpn_protocols([Kind.REMOTE.value])
 
@@ -107,21 +115,21 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts
         return None
 
     server.sni_callback = choose
-    clients = {kind: _context(ssl.PROTOCOL_TLS_CLIENT, tls) for kind in members}
+    clients = {kind: _context(ssl.PROTOCOL_TLS_CLIENT, tls, files) for kind in members}
     for kind, context in clients.items():
         context.set_alpn_protocols([kind.value])
-    anchors = fingerprints(certificates(tls.ca_file.read_bytes()))
+    anchors = fingerprints(certificates(files.read(tls.ca_file)))
     return Contexts(server, clients, own.not_valid_after_utc.timestamp(), anchors)
 
 
-def remote_contexts(tls: PeerTls, authorities: str) -> Contexts:
+def remote_contexts(tls: PeerTls, authorities: str, files: FileCopies) -> Contexts:
     """Return the contexts for dialling a cluster with the CAs `authorities` (PEM). Raises FailedPrecondition."""
-    context = _context(ssl.PROTOCOL_TLS_CLIENT, tls, authorities)
+    context = _context(ssl.PROTOCOL_TLS_CLIENT, tls, files, authorities)
     context.set_alpn_protocols([Kind.REMOTE.value])
     return Contexts(context, {Kind.REMOTE: context}, 0.0)
 
 
-def _context(protocol: int, tls: PeerTls, authorities: str = "") -> ssl.SSLContext:
+def _context(protocol: int, tls: PeerTls, files: FileCopies, authorities: str = "") -> ssl.SSLContext:
     """Create a context that trusts the cluster CA, or instead the PEM `authorities` if they are given."""
     context = ssl.SSLContext(protocol)
     context.check_hostname = False
@@ -129,7 +137,8 @@ def _context(protocol: int, tls: PeerTls, authorities: str = "") -> ssl.SSLConte
     context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_3
     context.verify_flags |= ssl.VERIFY_X509_STRICT
     try:
-        context.load_cert_chain(tls.cert_file, tls.key_file, password=_no_password)
+        with files.as_path(tls.cert_file) as cert_file, files.as_path(tls.key_file) as key_file:
+            context.load_cert_chain(cert_file, key_file, password=_no_password)
     except ssl.SSLError as error:
         raise FailedPrecondition(
             f"{tls.key_file} is not the unencrypted private key of {tls.cert_file} ({error.reason})."
@@ -140,7 +149,8 @@ def _context(protocol: int, tls: PeerTls, authorities: str = "") -> ssl.SSLConte
         if authorities:
             context.load_verify_locations(cadata=authorities)
         else:
-            context.load_verify_locations(cafile=tls.ca_file)
+            with files.as_path(tls.ca_file) as ca_file:
+                context.load_verify_locations(cafile=ca_file)
     except ssl.SSLError as error:
         raise FailedPrecondition(f"{tls.ca_file} holds no PEM certificate of a CA ({error.reason}).") from None
     except OSError as error:

@@ -9,9 +9,9 @@ import itertools
 import os
 import re
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
@@ -22,7 +22,7 @@ from holdfast.common.memory_file import memory_file
 from holdfast.common.network.address_file import is_numeric
 from holdfast.common.network.connect import find_reachable, is_too_old
 from holdfast.common.network.race import KEEPALIVE_PROBES, KEEPALIVE_S
-from holdfast.common.path_threads import call_for_path, probe_file
+from holdfast.common.path_threads import call_for_path
 from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
@@ -40,6 +40,8 @@ from holdfast.proto.errors import (
     Unreachable,
 )
 
+T = TypeVar("T")
+
 _PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
 """Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
 
@@ -50,6 +52,9 @@ _FORBIDDEN_OPTIONS = ("service", "servicefile", "passfile")
 
 FILE_OPTIONS = ("sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir")
 """URL options that name files on the node, which libpq only reads and parses as TLS material."""
+
+_COPIED_OPTIONS = tuple(option for option in FILE_OPTIONS if option != "sslcrldir")
+_COPY_BYTES_MAX = 16 * 1024 * 1024
 
 PLAIN_OPTIONS = (
     *("host", "hostaddr", "port", "dbname", "user", "password", "options", "replication", "client_encoding"),
@@ -153,9 +158,12 @@ class ConnectionPool:
 
 async def connect(target: Target, until: Deadline, *, primary: bool = False, **overrides: str) -> Any:
     """Open a connection, trying each server and password. overrides: libpq parameters. Raises NothingDone."""
-    with tls_files(target) as files:
-        overrides |= files
-        parameters = _parse_for_login(target, "")
+    parameters = _parse_for_login(target, "")
+    with contextlib.ExitStack() as files:
+        try:
+            overrides |= files.enter_context(tls_files(target, parameters))
+        except Unavailable as error:
+            raise NothingDone(error) from None
         servers = prefer_working(_split_servers(parameters, primary=primary), _address)
         failures: list[NothingDone] = []
         for number, server in enumerate(servers):
@@ -196,11 +204,38 @@ async def _require_primary(connection: Any) -> None:
 
 
 @contextlib.contextmanager
-def tls_files(target: Target) -> Iterator[dict[str, str]]:
-    """Provide the libpq parameters for the TLS material, which is in memory files."""
+def tls_files(target: Target, parameters: dict[str, Any]) -> Iterator[dict[str, str]]:
+    """Provide the libpq parameters for the TLS material, which is in memory files. Raises Unavailable.
+
+    parameters: those of the URL. Its files are copied, because libpq reads them on the event loop.
+    """
     pems = {"sslrootcert": target.tls.ca, "sslcert": target.tls.certificate, "sslkey": target.tls.private_key}
     with contextlib.ExitStack() as files:
-        yield {option: files.enter_context(memory_file(pem.encode())) for option, pem in pems.items() if pem}
+        paths = {option: files.enter_context(memory_file(pem.encode())) for option, pem in pems.items() if pem}
+        for option in _COPIED_OPTIONS:
+            name = parameters.get(option)
+            if name and option not in paths and (option, name) != ("sslrootcert", "system"):
+                paths[option] = _copy_file(option, name, files)
+        yield paths
+
+
+def _copy_file(option: str, name: str, files: contextlib.ExitStack) -> str:
+    """Return the path of a copy that libpq accepts or rejects as it would the file."""
+
+    def read() -> tuple[bytes, os.stat_result]:
+        with Path(name).open("rb") as file:
+            return file.read(_COPY_BYTES_MAX + 1), os.fstat(file.fileno())
+
+    try:
+        content, status = _call_for_file(option, name, read)
+        if len(content) > _COPY_BYTES_MAX:
+            return name
+        path = files.enter_context(memory_file(content))
+        is_private = not status.st_mode & (0o037 if status.st_uid == 0 else 0o077)  # libpq's rule for a key
+        Path(path).chmod(0o600 if is_private else 0o644)
+    except OSError:  # libpq decides whether it needs the file
+        return name
+    return path
 
 
 async def locate(parameters: dict[str, Any], until: Deadline, servers_left: int = 1) -> dict[str, str]:
@@ -336,24 +371,17 @@ def _check_host_access(parameters: dict[str, Any]) -> None:
             problem = f"must not contain {name}, which Holdfast does not support: remove it"
         elif name == "sslkey" and ":" in value:
             problem = "must not name an OpenSSL engine in sslkey: send the key in the parameter private_key"
-        elif name in FILE_OPTIONS and not _is_usable_file(name, value):
+        elif name in FILE_OPTIONS and _call_for_file(name, value, functools.partial(_is_special_file, value)):
             problem = f"must name a regular file in {name}: correct it, or use tls_ca and tls_certificate_key"
         else:
             continue
         raise InvalidArgument(f"connection_url {problem}", field="connection_url")
 
 
-def _is_usable_file(option: str, name: str) -> bool:
-    """Try a file in its own thread, because libpq reads it on the event loop. Raises Unavailable if it hangs."""
-
-    def inspect() -> bool:
-        if _is_special_file(name):
-            return False
-        probe_file(name)
-        return True
-
+def _call_for_file(option: str, name: str, function: Callable[[], T]) -> T:
+    """Call a function in a file's own thread. Raises Unavailable if it hangs."""
     try:
-        return call_for_path(("database file", name), inspect, _FILE_TIMEOUT_S)
+        return call_for_path(("database file", name), function, _FILE_TIMEOUT_S)
     except TimeoutError:
         problem = f"the file in {option} of connection_url does not respond: check its file system on the node"
         raise Unavailable(problem, details=EXPLAINED) from None

@@ -26,8 +26,9 @@ _WRONG_SERVER = ("session is read-only", "session is not read-only", "in hot sta
 async def try_login(target: Target, until: Deadline) -> None:
     """Log in with the current password. Raises TimeoutError, and the errors of a `Probe`."""
     failure: HoldfastError = Unavailable("connection_url names no server")
-    with tls_files(target) as files:
-        for parameters in await _list_attempts(parse_url(target, target.passwords[0]) | files, until):
+    configured = parse_url(target, target.passwords[0])
+    with tls_files(target, configured) as files:
+        for parameters in await _list_attempts(configured | files, until):
             parameters["connect_timeout"] = max(1, int(until.remaining_s()))
             try:
                 connection = await psycopg.AsyncConnection.connect(**parameters)

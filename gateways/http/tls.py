@@ -18,6 +18,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from OpenSSL import SSL, crypto
 
+from holdfast.common.file_copies import FileCopies, copy_files
 from holdfast.gateways.http.settings import CIPHER_SUITES, ListenerSettings
 
 HANDSHAKE_RECORD = 0x16
@@ -52,20 +53,21 @@ class Context:
     signs_quickly: whether the server's key is one whose signatures take microseconds, unlike an RSA key.
     """
 
-    def __init__(self, settings: ListenerSettings, cert_file: Path, key_file: Path) -> None:
-        """Read the files. Raises OSError if a certificate or the key is unusable."""
+    def __init__(self, settings: ListenerSettings, cert_file: Path, key_file: Path, files: FileCopies) -> None:
+        """Raises OSError if a certificate or the key is unusable."""
         self._settings = settings
         self._identity = identity = _configure(settings)
         identity.set_options(SSL.OP_NO_TICKET)
         identity.set_alpn_select_callback(_select_protocol)
         try:
-            identity.use_certificate_chain_file(str(cert_file))
-            identity.use_privatekey_file(str(key_file))
+            with files.as_path(cert_file) as chain, files.as_path(key_file) as key:
+                identity.use_certificate_chain_file(chain)
+                identity.use_privatekey_file(key)
             identity.check_privatekey()
-        except SSL.Error as error:
+        except (SSL.Error, OSError) as error:
             raise OSError(f"the certificate {cert_file} and the key {key_file} cannot be used: {error}") from error
         if settings.tls_require_and_verify_client_cert:
-            _require_client_certificate(identity, settings.tls_client_ca_file)
+            _require_client_certificate(identity, settings.tls_client_ca_file, files)
         self.signs_quickly = _has_elliptic_curve_key(identity)
         self._tickets = identity
         self._rotate_at = math.inf if settings.tls_require_and_verify_client_cert else -math.inf
@@ -86,7 +88,12 @@ class Context:
 
 def create_context(settings: ListenerSettings, cert_file: Path, key_file: Path) -> Context:
     """Create the TLS configuration of a listener. Raises OSError if a certificate or the key is unusable."""
-    return Context(settings, cert_file, key_file)
+    return Context(settings, cert_file, key_file, FileCopies((cert_file, key_file, settings.tls_client_ca_file)))
+
+
+def reload_context(settings: ListenerSettings, cert_file: Path, key_file: Path) -> Context:
+    """Like `create_context`, but raise TimeoutError if a file hangs."""
+    return Context(settings, cert_file, key_file, copy_files(cert_file, key_file, settings.tls_client_ca_file))
 
 
 def _configure(settings: ListenerSettings) -> SSL.Context:
@@ -123,10 +130,11 @@ def _has_elliptic_curve_key(context: SSL.Context) -> bool:
         return False
 
 
-def _require_client_certificate(context: SSL.Context, ca_file: str) -> None:
+def _require_client_certificate(context: SSL.Context, ca_file: str, files: FileCopies) -> None:
     try:
-        context.load_verify_locations(ca_file)
-    except SSL.Error as error:
+        with files.as_path(ca_file) as path:
+            context.load_verify_locations(path)
+    except (SSL.Error, OSError) as error:
         raise OSError(f"the client CA file {ca_file} cannot be used: {error}") from error
     store = context.get_cert_store()
     assert store is not None

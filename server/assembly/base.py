@@ -84,7 +84,7 @@ def build_base(
     data_dir = Path(config.data_dir)
     hsm = None if config.hsm is None else Hsm(config.hsm, memory=data_dir / "refused-hsm-pin.json")
     plugin_host = PluginHost(
-        binary_plugins.settings(config),
+        binary_plugins.settings_for_start(config),
         read=lambda path: later.consensus.plugin_gate.read(path),
         check=lambda: later.consensus.plugin_gate.check(),
     )

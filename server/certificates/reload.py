@@ -18,10 +18,11 @@ from prometheus_client.registry import Collector
 
 from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
-from holdfast.common.path_threads import call_for_path, probe_file, run_for_path
+from holdfast.common.file_copies import READ_TIMEOUT_S, FileCopies
+from holdfast.common.path_threads import call_for_path, run_for_path
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
-from holdfast.server.config import ConfigError, NodeConfig, client_listeners
+from holdfast.server.config import ConfigError, NodeConfig, list_tls_files
 from holdfast.server.configuration import preflight
 from holdfast.server.service.certificates import CertificateValidity
 from holdfast.server.service.checks import FailedCheck
@@ -35,8 +36,6 @@ LOOK_S = 12 * 3600.0
 POLL_S = 60.0
 """The interval between checks for replaced certificate files, in seconds. Kubernetes sends no signal for them."""
 
-_PROBE_TIMEOUT_S = 1.0
-
 log = structlog.stdlib.get_logger("holdfast.server.certificate_reload")
 
 
@@ -49,8 +48,8 @@ class Certificates(Collector):
         self._runtime = runtime
         self._followers: list[Callable[[], None]] = []
         self._expiry_s: dict[str, float] = {}
-        self._versions = self._file_versions()
-        self._note()
+        self._versions, files = self._read_files()
+        self._note(files)
 
     def on_reload(self, follow: Callable[[], None]) -> None:
         """Register a callback that runs after the new files are validated. It may raise HoldfastError or OSError."""
@@ -59,16 +58,18 @@ class Certificates(Collector):
     def reload(self) -> None:
         """Reload the certificate files. On failure, log the reason and keep the current certificates."""
         try:
-            self._versions = call_for_path(self._key, self._probe_files, _PROBE_TIMEOUT_S)
+            self._versions, files = call_for_path(self._key, self._read_files, READ_TIMEOUT_S)
             now = self._runtime.now()
-            preflight.check_certificates(self._config, file=Path("node.yaml"), now=now)
-            cluster_cas = ca_names(Path(self._config.cluster.tls.ca_file).read_bytes())
+            preflight.check_certificates(self._config, file=Path("node.yaml"), now=now, files=files)
+            cluster_cas = ca_names(files.read(self._config.cluster.tls.ca_file))
             for callback in self._followers:
                 callback()
         except (ConfigError, HoldfastError, OSError, ValueError) as error:
+            if isinstance(error, TimeoutError):
+                self._versions = {}  # the next check tries again
             log.error("certificates_not_reloaded", reason=str(error))
             return
-        self._note()
+        self._note(files)
         not_after = {port: int(end) for port, end in self._expiry_s.items()}
         log.info("certificates_reloaded", not_after=not_after, cluster_cas=cluster_cas)
 
@@ -78,21 +79,12 @@ class Certificates(Collector):
             self.reload()
         return POLL_S
 
-    def _probe_files(self) -> dict[str, tuple[int, int, int]]:
-        """Return the files' versions once they have been read, which the event loop does next."""
-        versions = self._file_versions()
-        for name in versions:
-            probe_file(name)
-        return versions
+    def _read_files(self) -> tuple[dict[str, tuple[int, int, int]], preflight.TlsCopies]:
+        return self._file_versions(), preflight.TlsCopies(self._config)
 
     def _file_versions(self) -> dict[str, tuple[int, int, int]]:
-        names = []
-        for tls in (self._config.cluster.tls, self._config.api.tls):
-            names += [tls.cert_file, tls.key_file, tls.ca_file]
-        for listener in client_listeners(self._config).values():
-            names += [listener.tls_cert_file, listener.tls_key_file, listener.tls_client_ca_file]
         versions = {}
-        for name in filter(None, names):
+        for name in list_tls_files(self._config):
             with contextlib.suppress(OSError):  # `reload` reports a missing file
                 status = Path(name).stat()
                 versions[name] = (status.st_ino, status.st_size, status.st_mtime_ns)
@@ -102,10 +94,10 @@ class Certificates(Collector):
         """Return the kinds of loaded certificate that are not valid now."""
         return self._validity.failures(self._runtime.wall_clock())
 
-    def _note(self) -> None:
-        self._validity = CertificateValidity(self._config)
+    def _note(self, files: FileCopies) -> None:
+        self._validity = CertificateValidity(self._config, files)
         for port, tls in (("api", self._config.api.tls), ("cluster", self._config.cluster.tls)):
-            certificate = x509.load_pem_x509_certificates(Path(tls.cert_file).read_bytes())[0]
+            certificate = x509.load_pem_x509_certificates(files.read(tls.cert_file))[0]
             self._expiry_s[port] = certificate.not_valid_after_utc.timestamp()
 
     async def step(self) -> float:

@@ -9,15 +9,21 @@ import re
 import stat
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import msgspec
+import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.common.files import replace_file
+from holdfast.common.path_threads import call_for_path
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.process import Settings
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
@@ -27,6 +33,10 @@ MANIFEST = "plugins.json"
 _CAPABILITIES = {"CAP_CHOWN": 0, "CAP_KILL": 5, "CAP_SETGID": 6, "CAP_SETUID": 7}
 _TMPDIR_BYTES_MAX = 50
 """With the names below it, a socket's path must fit in 107 bytes."""
+
+_CHECK_TIMEOUT_S = 5.0
+
+_log = structlog.stdlib.get_logger(__name__)
 
 
 def settings(config: NodeConfig) -> Settings | None:
@@ -44,9 +54,39 @@ def settings(config: NodeConfig) -> Settings | None:
 
 
 def check(config: NodeConfig) -> None:
-    """Check the directories and the user of plug-ins. Raises ConfigError."""
+    """Check the user of plug-ins, and their directories unless one hangs. Raises ConfigError."""
     if (found := settings(config)) is None:
         return
+    with suppress(TimeoutError):
+        _check_in_thread(config, found)
+    if found.user is not None:
+        _check_capabilities()
+
+
+def settings_for_start(config: NodeConfig) -> Settings | None:
+    """Like `settings`. If `check` may have skipped the directories, they must pass before each plugin starts."""
+    if (found := settings(config)) is None:
+        return None
+
+    def check_directories() -> None:
+        try:
+            _check_directories(config, found)
+        except ConfigError as error:
+            raise FailedPrecondition(str(error)) from None
+
+    try:
+        _check_in_thread(config, found)
+    except (TimeoutError, ConfigError) as error:
+        _log.warning("plugin_directories_unchecked", reason=str(error))
+        return replace(found, check_directories=check_directories)
+    return found
+
+
+def _check_in_thread(config: NodeConfig, found: Settings) -> None:
+    call_for_path(("plugin check", found.directory), partial(_check_directories, config, found), _CHECK_TIMEOUT_S)
+
+
+def _check_directories(config: NodeConfig, found: Settings) -> None:
     directory, tmpdir = found.directory.resolve(), Path(found.tmpdir or tempfile.gettempdir())
     for field, path in (("plugin_directory", directory), ("plugin_tmpdir", tmpdir)):
         if not os.path.isdir(path):
@@ -63,8 +103,6 @@ def check(config: NodeConfig) -> None:
     writers = stat.S_IWOTH | (stat.S_IWGRP if status.st_gid == gid else 0)
     if status.st_mode & writers or status.st_uid == uid:
         raise ConfigError(f"plugin_directory: plug-ins could write to {directory}; give it to root, with mode 0755")
-    if found.user is not None:
-        _check_capabilities()
 
 
 def _find_user(name: str) -> tuple[int, int]:

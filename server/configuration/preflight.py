@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
@@ -15,13 +16,27 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.file_copies import FileCopies
 from holdfast.server import plugins
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.certificates import peer as peer_certificates
 from holdfast.server.certificates.pki import issued_by
-from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate
+from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate, list_tls_files
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.configuration.private_files import readable_by_all
+
+
+class TlsCopies(FileCopies):
+    """All that `check_certificates` needs from the file system. Creating it blocks."""
+
+    def __init__(self, config: NodeConfig) -> None:
+        super().__init__(list_tls_files(config))
+        self.exposed_modes: dict[str, int] = {}
+        """The mode of each key file that every user can access."""
+        for name in (config.api.tls.key_file, config.cluster.tls.key_file):
+            with suppress(OSError):  # `check_certificates` reports a key that cannot be read
+                if self.read(name) and readable_by_all(Path(name)):
+                    self.exposed_modes[name] = stat.S_IMODE(Path(name).stat().st_mode)
 
 
 def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
@@ -47,15 +62,16 @@ def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
         raise ConfigError("\n".join(problems))
 
 
-def check_certificates(config: NodeConfig, *, file: Path, now: datetime) -> None:
-    """Check the certificates and keys that `config` names. Raises ConfigError."""
+def check_certificates(config: NodeConfig, *, file: Path, now: datetime, files: TlsCopies | None = None) -> None:
+    """Check the certificates and keys that `config` names, or their copies. Raises ConfigError."""
+    files = files or TlsCopies(config)
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
         if issues_own_certificate(config, tls):
             continue
         prefix = f"{file}: {section}.tls"
-        certificate = _check_tls(tls, prefix, now)
+        certificate = _check_tls(files, tls, prefix, now)
         if section == "cluster":
-            _check_signed(tls, prefix, certificate)
+            _check_signed(files, tls, prefix, certificate)
         common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         names = [str(name.value) for name in common_names]
         # Peers identify a node by this name. Clients verify the host name, so the API certificate may differ.
@@ -66,18 +82,17 @@ def check_certificates(config: NodeConfig, *, file: Path, now: datetime) -> None
             )
 
 
-def _check_tls(tls: TlsFiles, prefix: str, now: datetime) -> x509.Certificate:
-    certificate = _certificate(tls.cert_file, f"{prefix}.cert_file")
-    _certificate(tls.ca_file, f"{prefix}.ca_file")
+def _check_tls(files: TlsCopies, tls: TlsFiles, prefix: str, now: datetime) -> x509.Certificate:
+    certificate = _certificate(files, tls.cert_file, f"{prefix}.cert_file")
+    _certificate(files, tls.ca_file, f"{prefix}.ca_file")
     if now >= certificate.not_valid_after_utc:
         raise ConfigError(
             f"{prefix}.cert_file: expired on {certificate.not_valid_after_utc:%Y-%m-%d}; renew it on the host"
             " with the CA key: 'holdfastd certs renew DIR NODE_ID'"
         )
     key_field = f"{prefix}.key_file"
-    key_pem = _read(tls.key_file, key_field)
-    mode = stat.S_IMODE(Path(tls.key_file).stat().st_mode)
-    if readable_by_all(Path(tls.key_file)):
+    key_pem = _read(files, tls.key_file, key_field)
+    if (mode := files.exposed_modes.get(tls.key_file)) is not None:
         raise ConfigError(
             f"{key_field}: every user on this machine can access the key (mode {mode:04o}); chmod 0600 {tls.key_file}"
         )
@@ -91,26 +106,26 @@ def _check_tls(tls: TlsFiles, prefix: str, now: datetime) -> x509.Certificate:
     return certificate
 
 
-def _check_signed(tls: TlsFiles, prefix: str, certificate: x509.Certificate) -> None:
+def _check_signed(files: TlsCopies, tls: TlsFiles, prefix: str, certificate: x509.Certificate) -> None:
     """Check that a certificate without intermediates is signed directly by the CA."""
-    if len(x509.load_pem_x509_certificates(_read(tls.cert_file, f"{prefix}.cert_file"))) > 1:
+    if len(x509.load_pem_x509_certificates(_read(files, tls.cert_file, f"{prefix}.cert_file"))) > 1:
         return
-    authorities = x509.load_pem_x509_certificates(_read(tls.ca_file, f"{prefix}.ca_file"))
+    authorities = x509.load_pem_x509_certificates(_read(files, tls.ca_file, f"{prefix}.ca_file"))
     if not any(issued_by(certificate, authority) for authority in authorities):
         raise ConfigError(f"{prefix}.cert_file: not signed by the CA in {prefix.rpartition(' ')[2]}.ca_file")
 
 
-def _certificate(name: str, field: str) -> x509.Certificate:
+def _certificate(files: TlsCopies, name: str, field: str) -> x509.Certificate:
     """Return the first certificate in a PEM file."""
     try:
-        return x509.load_pem_x509_certificates(_read(name, field))[0]
+        return x509.load_pem_x509_certificates(_read(files, name, field))[0]
     except ValueError as error:
         raise ConfigError(f"{field}: not a PEM certificate") from error
 
 
-def _read(name: str, field: str) -> bytes:
+def _read(files: TlsCopies, name: str, field: str) -> bytes:
     try:
-        return Path(name).read_bytes()
+        return files.read(name)
     except OSError as error:
         raise ConfigError(f"{field}: {name} cannot be read: {error.strerror or error}") from error
 

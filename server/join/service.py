@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 
 from cryptography import x509
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus, Member
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.file_copies import FileCopies, copy_files
 from holdfast.proto.errors import Conflict
-from holdfast.server.config import NodeConfig
+from holdfast.server.config import NodeConfig, list_tls_files
 from holdfast.server.join import join_token
 from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import join_mounts
@@ -48,14 +48,17 @@ class Joining:
             members=self._members,
             api_uses_tls=not config.api.tls_disable,
         )
-        self.reload_certificates()
+        self._load_authorities(FileCopies(list_tls_files(config)))
         self.mounts = join_mounts(self._environment)
 
     def reload_certificates(self) -> None:
         """Read the CAs that joining nodes are given. Raises OSError."""
+        self._load_authorities(copy_files(*list_tls_files(self._config)))
+
+    def _load_authorities(self, files: FileCopies) -> None:
         tls = self._config.api.tls
-        self._environment.api_ca = join_token.issuer(Path(tls.cert_file).read_bytes(), Path(tls.ca_file).read_bytes())
-        self._environment.cluster_ca = Path(self._config.cluster.tls.ca_file).read_bytes()
+        self._environment.api_ca = join_token.issuer(files.read(tls.cert_file), files.read(tls.ca_file))
+        self._environment.cluster_ca = files.read(self._config.cluster.tls.ca_file)
 
     def api_ca(self) -> x509.Certificate | None:
         """Return the CA that signed the API certificate, or None if it is not in the bundle."""

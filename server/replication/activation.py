@@ -8,7 +8,6 @@ import binascii
 import json
 import ssl
 from collections.abc import Callable
-from pathlib import Path
 
 import msgspec
 
@@ -16,6 +15,7 @@ from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Secondary, Site, Timeline
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
+from holdfast.common.file_copies import FileCopies
 from holdfast.common.tls import client_context
 from holdfast.core.audit.table import Device
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
@@ -87,7 +87,7 @@ class ActivationResponse(msgspec.Struct, frozen=True):
         return f"<ActivationResponse to {self.secondary_id}>"
 
 
-def read_api_authority(config: NodeConfig) -> str:
+def read_api_authority(config: NodeConfig, copies: FileCopies) -> str:
     """Return the PEM certificates with which a secondary verifies this node, or "" if no listener uses TLS."""
     files = [config.api.tls.ca_file]
     if config.api.tls_disable:
@@ -96,7 +96,7 @@ def read_api_authority(config: NodeConfig) -> str:
         if not chains and not (config.api.advertise_tls and config.api.tls != config.cluster.tls):
             return ""  # a proxy that terminates TLS can be verified only if api.tls names its CA
         files += chains
-    return "".join(certificates(Path(file).read_bytes()) for file in dict.fromkeys(files))
+    return "".join(certificates(copies.read(file)) for file in dict.fromkeys(files))
 
 
 def pack(message: ActivationRequest | ActivationResponse) -> str:

@@ -20,6 +20,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot.copies import copy_id
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
+from holdfast.common.file_copies import FileCopies, copy_files
 from holdfast.core import tokens
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.mounts.router import SystemMount
@@ -30,7 +31,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.audit.auditing import Auditing
-from holdfast.server.config import NodeConfig
+from holdfast.server.config import NodeConfig, list_tls_files
 from holdfast.server.members.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.activation import read_api_authority
 from holdfast.server.replication.connections import route_writes
@@ -101,7 +102,7 @@ class NodeReplication(Replication):
         )
         self._on_role_change = on_role_change
         self._config = config
-        self._api_authority = read_api_authority(config)
+        self._api_authority = read_api_authority(config, FileCopies(list_tls_files(config)))
         self._members = network
         serve_supported_level(network)
         self._proposing = proposing
@@ -110,8 +111,9 @@ class NodeReplication(Replication):
 
     def reload_certificates(self) -> None:
         """Read the CAs that other clusters are told to trust. Raises FailedPrecondition and OSError."""
-        self._api_authority = read_api_authority(self._config)
-        self.set_authority(certificates(Path(self._config.cluster.tls.ca_file).read_bytes()))
+        files = copy_files(*list_tls_files(self._config))
+        self._api_authority = read_api_authority(self._config, files)
+        self.set_authority(certificates(files.read(self._config.cluster.tls.ca_file)))
 
     async def check_members(self) -> int:
         """Return the highest feature level that all members support. Raise FailedPrecondition if a member does not

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from pathlib import Path
 from typing import NamedTuple
 
 from cryptography import x509
 
+from holdfast.common.file_copies import FileCopies
 from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import NodeConfig, client_listeners
 from holdfast.server.service.checks import Check, FailedCheck
@@ -29,12 +29,13 @@ _UNLIMITED = _Validity(-math.inf, math.inf)
 
 
 class CertificateValidity:
-    """Reads the files once, so create it whenever the ports load them."""
+    """Parses the files once, so create it whenever the ports load them."""
 
-    def __init__(self, config: NodeConfig) -> None:
-        self._peer = _read_validity(config.cluster.tls.cert_file, config.cluster.tls.ca_file)
+    def __init__(self, config: NodeConfig, files: FileCopies) -> None:
+        self._peer = _read_validity(files, config.cluster.tls.cert_file, config.cluster.tls.ca_file)
+        api_ca_file = config.api.tls.ca_file
         self._listeners = [
-            _UNLIMITED if listener.tls_disable else _read_validity(listener.tls_cert_file, config.api.tls.ca_file)
+            _UNLIMITED if listener.tls_disable else _read_validity(files, listener.tls_cert_file, api_ca_file)
             for listener in client_listeners(config).values()
             if not listener.socket_path
         ]
@@ -45,10 +46,10 @@ class CertificateValidity:
         return [FailedCheck(check) for check, ports in kinds.items() if not all(port.includes(now_s) for port in ports)]
 
 
-def _read_validity(cert_file: str, ca_file: str) -> _Validity:
+def _read_validity(files: FileCopies, cert_file: str, ca_file: str) -> _Validity:
     try:
-        leaf, *issuers = x509.load_pem_x509_certificates(Path(cert_file).read_bytes())
-        issuers += x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
+        leaf, *issuers = x509.load_pem_x509_certificates(files.read(cert_file))
+        issuers += x509.load_pem_x509_certificates(files.read(ca_file))
     except (OSError, ValueError):
         return _UNLIMITED  # the port rejects such a file, with a message that names the field
     return _Validity(

@@ -17,6 +17,7 @@ from urllib.parse import parse_qsl, urlsplit
 import msgspec
 import structlog
 
+from holdfast.common.file_copies import copy_files
 from holdfast.gateways.common.health import HEALTH_STATUS, HealthReport
 from holdfast.server.config import Address, TlsFiles
 from holdfast.server.process.limits import HTTP_CONNECTIONS_MAX, HTTP_HEAD_BYTES_MAX, HTTP_TIMEOUT_S
@@ -60,7 +61,7 @@ class MetricsServer:
         """Start listening. Raises OSError if the address cannot be bound."""
         context = self._context
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        self.reload_certificate()
+        context.load_cert_chain(self._tls.cert_file, self._tls.key_file)
         self._server = await asyncio.start_server(
             self._serve,
             self._address.host,
@@ -72,7 +73,9 @@ class MetricsServer:
 
     def reload_certificate(self) -> None:
         """Reload the certificate for new connections. Raises OSError, which includes ssl.SSLError."""
-        self._context.load_cert_chain(self._tls.cert_file, self._tls.key_file)
+        files = copy_files(self._tls.cert_file, self._tls.key_file)
+        with files.as_path(self._tls.cert_file) as cert_file, files.as_path(self._tls.key_file) as key_file:
+            self._context.load_cert_chain(cert_file, key_file)
 
     @property
     def port(self) -> int:

@@ -60,6 +60,8 @@ from holdfast.storage.inconsistency import (
 SEALED_DRAIN_S = 4.0
 """How long a sealed worker waits for its last calls, such as the one that sealed the node."""
 
+_RELOAD_RETRY_S = 60.0
+
 AUDIT_OUTAGE_EVERY_S = 10.0
 """The minimum time between two reports that this worker cannot audit."""
 
@@ -250,6 +252,8 @@ class Worker:
             self._ports.reload_certificates()
         except OSError as error:
             log.error("certificates_not_reloaded", reason=str(error), worker=self._assignment.number)
+            if isinstance(error, TimeoutError):  # the main process has loaded the files, and will not ask again
+                asyncio.get_running_loop().call_later(_RELOAD_RETRY_S, self._reload_certificates)
 
     def _report_audit_outage(self) -> None:
         if self._runtime.monotonic() >= self._outage_due_s:

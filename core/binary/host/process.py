@@ -15,7 +15,7 @@ import subprocess
 import sys
 import threading
 import weakref
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -37,6 +37,8 @@ class Settings:
     allow_args: bool = False
     log_output: bool = False
     tmpdir: str | None = None
+    check_directories: Callable[[], None] | None = None
+    """The checks that could not finish at startup, because a directory hung. Blocks. Raises FailedPrecondition."""
 
 
 def open_file(settings: Settings, entry: Entry) -> IO[bytes]:
@@ -47,6 +49,8 @@ def open_file(settings: Settings, entry: Entry) -> IO[bytes]:
         )
     if entry.args and not settings.allow_args:
         raise FailedPrecondition("arguments are not allowed: remove them, or set plugin_allow_args in node.yaml")
+    if settings.check_directories is not None:
+        settings.check_directories()
     advice = "install the plug-in in plugin_directory as an executable file, not as a link"
     if not is_name(entry.command):
         raise FailedPrecondition(f"the command is not a file name: {advice}")

@@ -17,7 +17,9 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
+import msgspec
 import pytest
 from reference.settings import list_keys
 from support.node.core_node import CoreNode
@@ -30,24 +32,30 @@ from holdfast.audit_devices.file import FileDevice
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
+from holdfast.auth.gcp import existence
+from holdfast.cluster.peer.tls import PeerTls, load_contexts, remote_contexts
 from holdfast.cluster.runtime import Runtime
-from holdfast.common import path_threads
+from holdfast.common import file_copies, path_threads
 from holdfast.core.audit import broker, table
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.binary.host.connection import Connection
 from holdfast.core.binary.host.handshake import check_handshake
+from holdfast.core.binary.host.process import open_file
 from holdfast.core.plugin.internal.audit_device import Chain
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import postgresql_connections
 from holdfast.engines.database.driver import Target
-from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError, Unavailable
+from holdfast.gateways.http import tls as listener_tls
+from holdfast.gateways.http.settings import ListenerSettings
+from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError, Unavailable, Unreachable
 from holdfast.server.audit import auditing
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.audit.settings import OwnPaths, device_settings
-from holdfast.server.certificates import pki
+from holdfast.server.certificates import pki, reload
 from holdfast.server.certificates.reload import Certificates
 from holdfast.server.config import ApiConfig, AuditDeviceSettings, AuditSettings, ClusterConfig, NodeConfig, TlsFiles
+from holdfast.server.configuration import binary_plugins, preflight
 from holdfast.server.process.disk import DiskWatch
 from holdfast.server.process.setup import DataFolder
 from holdfast.server.seal.provider_entries import ProviderEntries
@@ -60,7 +68,8 @@ from holdfast.server.snapshots.targets import FolderTarget
 from holdfast.server.telemetry.metrics import Metrics
 
 Use = Callable[[], Awaitable[object]]
-_CALLS = [(io, "open"), *((os, name) for name in ("open", "stat", "lstat", "statvfs", "scandir", "listdir", "mkdir"))]
+_OS_CALLS = ("open", "access", "stat", "lstat", "statvfs", "scandir", "listdir", "mkdir")
+_CALLS = [(io, "open"), *((os, name) for name in _OS_CALLS)]
 
 
 class Share:
@@ -134,17 +143,21 @@ def create_schedule(directory: Path) -> SnapshotSchedule:
     )
 
 
-def load_certificates(directory: Path) -> Certificates:
+def create_config(directory: Path) -> NodeConfig:
     pki.create_ca(directory, "test")
     files = pki.issue_node(directory, "n1")
     tls = TlsFiles(cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(directory / "ca.crt"))
     api = ApiConfig(bind="127.0.0.1:1", tls=tls)
     cluster = ClusterConfig(bind="127.0.0.1:2", tls=tls)
-    return Certificates(NodeConfig(node_id="n1", data_dir=str(directory), api=api, cluster=cluster), runtime=Runtime())
+    return NodeConfig(node_id="n1", data_dir=str(directory), api=api, cluster=cluster)
+
+
+def load_certificates(directory: Path) -> Certificates:
+    return Certificates(create_config(directory), runtime=Runtime())
 
 
 def use_plugin(directory: Path) -> Use:
-    settings: Any = SimpleNamespace(directory=directory, allowed_env=set(), allow_args=False)
+    settings: Any = SimpleNamespace(directory=directory, allowed_env=set(), allow_args=False, check_directories=None)
     entry: Any = SimpleNamespace(command="plugin", name="plugin", sha256="", env=(), args=())
     return partial(check_handshake, settings, entry)
 
@@ -270,6 +283,90 @@ async def test_files_are_not_reread_on_the_loop_if_only_their_status_is_cached(s
     async with asyncio.timeout(30):
         while len(share.blocked) < 2:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
+
+
+async def test_hang_that_begins_during_a_reload_blocks_no_port_and_the_reload_is_repeated(
+    share: Share, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    certificates = load_certificates(share.path)
+    reloads = []
+    certificates.on_reload(share.working.clear)
+    certificates.on_reload(lambda: reloads.append(file_copies.copy_files(share.path / "ca.crt")))
+    monkeypatch.setattr(reload, "READ_TIMEOUT_S", 30)
+    certificates.reload()
+    assert reloads == []
+    share.working.set()
+    for thread in share.blocked:
+        await asyncio.to_thread(thread.join, 30)
+    monkeypatch.setattr(file_copies, "READ_TIMEOUT_S", 30)
+    certificates._followers.pop(0)
+    await certificates.reload_if_changed()
+    assert len(reloads) == 1
+
+
+def test_libraries_read_only_the_copies_of_tls_files(tmp_path: Path) -> None:
+    """A file that is gone stands for one that hangs, because `Share` does not see a library's calls."""
+    config = create_config(tmp_path)
+    names = config.cluster.tls
+    tls = PeerTls(Path(names.cert_file), Path(names.key_file), Path(names.ca_file))
+    files = preflight.TlsCopies(config)
+    for path in tls.paths:
+        path.unlink()
+    preflight.check_certificates(config, file=Path("node.yaml"), now=Runtime().now(), files=files)
+    load_contexts(tls, "n1", files=files)
+    remote_contexts(tls, files.read(tls.ca_file).decode(), files)
+    settings = ListenerSettings(
+        bind="127.0.0.1:1", tls_require_and_verify_client_cert=True, tls_client_ca_file=names.ca_file
+    )
+    listener_tls.Context(settings, tls.cert_file, tls.key_file, files)
+
+
+@pytest.mark.parametrize(("mode", "mode_of_copy"), [(0o400, 0o600), (0o604, 0o644)])
+def test_libpq_gets_copies_that_are_as_private_as_the_files(mode: int, mode_of_copy: int, tmp_path: Path) -> None:
+    (tmp_path / "key").write_text("key")
+    (tmp_path / "key").chmod(mode)
+    parameters = {"sslkey": f"{tmp_path}/key", "sslcert": f"{tmp_path}/missing", "sslrootcert": "system"}
+    with postgresql_connections.tls_files(Target("host=db", "user", ["secret"]), parameters) as files:
+        (tmp_path / "key").unlink()
+        copy = Path(files.pop("sslkey"))
+        assert (copy.read_text(), copy.stat().st_mode & 0o777) == ("key", mode_of_copy)
+        assert files == {"sslcert": f"{tmp_path}/missing"}
+
+
+def test_plugin_directory_that_hangs_at_the_start_is_checked_before_a_plugin_runs(
+    share: Share, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config = msgspec.structs.replace(
+        create_config(tmp_path), plugin_directory=str(share.path), plugin_tmpdir="/tmp", plugin_allow_node_user=True
+    )
+    entry: Any = SimpleNamespace(command="plugin", env=(), args=())
+    (share.path / "plugin").touch(0o755)
+    share.path.chmod(0o777)
+    share.working.clear()
+    monkeypatch.setattr(binary_plugins, "_CHECK_TIMEOUT_S", 0.01)
+    binary_plugins.check(config)
+    settings = binary_plugins.settings_for_start(config)
+    share.working.set()
+    with pytest.raises(FailedPrecondition, match="could write to"):
+        open_file(settings, entry)
+    share.path.chmod(0o755)
+    open_file(settings, entry).close()
+
+
+async def test_google_credentials_file_is_not_looked_for_on_the_loop(
+    share: Share, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("GOOGLE_APPLICATION_CREDENTIALS", raising=False)
+    monkeypatch.setenv("CLOUDSDK_CONFIG", str(share.path))
+    monkeypatch.setattr(existence, "shared_access_token", mock.AsyncMock(side_effect=Unreachable("no response")))
+    unused: Any = None
+    config: Any = SimpleNamespace(credentials=None)
+    share.working.clear()
+    lookup = asyncio.ensure_future(existence.Lookups(unused, unused, config, {})._access_token("scope"))
+    await share.wait_for_a_call()
+    share.working.set()
+    with pytest.raises(existence._CannotLookUp):
+        await lookup
 
 
 async def test_health_reports_a_hanging_snapshot_target_until_it_responds(
@@ -407,7 +504,8 @@ async def test_data_disk_is_checked_beside_a_broken_audit_directory(fault: str, 
 async def test_shutdown_leaves_a_device_that_never_closes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(auditing, "CLOSE_TIMEOUT_S", 0.01)
     fitness = SimpleNamespace(stop=lambda: asyncio.sleep(0))
-    stalled: Any = SimpleNamespace(_tasks=(), fitness=fitness, devices=SimpleNamespace(close=asyncio.Event().wait))
+    devices = SimpleNamespace(close=asyncio.Event().wait)
+    stalled: Any = SimpleNamespace(_tasks=(), fitness=fitness, successors=fitness, devices=devices)
     async with asyncio.timeout(30):
         await auditing.Auditing.stop(stalled)
 

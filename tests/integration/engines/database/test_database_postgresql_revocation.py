@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 import psycopg
@@ -20,7 +21,7 @@ from holdfast.engines.database import DatabaseEngine, postgresql
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.postgresql_connections import ConnectionPool
 from holdfast.engines.database.records import Config
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 CHANGE_OWN_PASSWORD = "BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'own'"
 
@@ -299,11 +300,25 @@ async def test_tls_parameters_verify_the_server_and_authenticate_the_client(serv
     with pytest.raises(FailedPrecondition, match="certificate verify failed"):
         await configure(rig, connection_url=url, tls_ca=pem("other-ca.crt"))
     await configure(rig, connection_url=url, tls_ca=pem("ca.crt"))
-    server.sql("CREATE ROLE client LOGIN")
+    server.sql("DROP ROLE IF EXISTS client; CREATE ROLE client LOGIN")
     with pytest.raises(FailedPrecondition):
         await configure(rig, username="client")
     await configure(rig, username="client", tls_certificate=pem("client.crt"), private_key=pem("client.key"))
     assert "PRIVATE KEY" not in repr(await rig.ask("read", "database/config/db"))
+
+
+async def test_tls_files_in_the_url_are_used(server: Postgres, tmp_path: Path) -> None:
+    rig = await started(server)
+    server.sql("DROP ROLE IF EXISTS client; CREATE ROLE client LOGIN")
+    for name in ("ca.crt", "other-ca.crt", "client.crt", "client.key"):
+        (tmp_path / name).write_text(server.certificates.read(name))
+    url = server.url.replace("disable", f"verify-full&sslcert={tmp_path}/client.crt&sslkey={tmp_path}/client.key")
+    for ca_file, key_mode in (("other-ca.crt", 0o600), ("missing.crt", 0o600), ("ca.crt", 0o644)):
+        (tmp_path / "client.key").chmod(key_mode)
+        with pytest.raises((FailedPrecondition, Unavailable)):
+            await configure(rig, connection_url=f"{url}&sslrootcert={tmp_path}/{ca_file}", username="client")
+    (tmp_path / "client.key").chmod(0o600)
+    await configure(rig, connection_url=f"{url}&sslrootcert={tmp_path}/ca.crt", username="client")
 
 
 @pytest.mark.parametrize("encoding", ["SQL_ASCII", "LATIN1", "WIN1252"])

@@ -13,9 +13,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
+from holdfast.common.file_copies import FileCopies
 from holdfast.gateways.common.health import HealthState
 from holdfast.server.certificates import pki
-from holdfast.server.config import ApiConfig, ClusterConfig, ListenerConfig, NodeConfig, TlsFiles
+from holdfast.server.config import ApiConfig, ClusterConfig, ListenerConfig, NodeConfig, TlsFiles, list_tls_files
 from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.service import backup_target
 from holdfast.server.service.backup_target import BackupTargetMonitor
@@ -84,7 +85,7 @@ def judge(day: int, api: TlsFiles, peer: TlsFiles, **settings: object) -> list[F
         api=ApiConfig(bind="127.0.0.1:0", tls=api, **settings),
         cluster=ClusterConfig(bind="127.0.0.1:0", tls=peer),
     )
-    validity = CertificateValidity(config)
+    validity = CertificateValidity(config, FileCopies(list_tls_files(config)))
     now_s = (ISSUED + timedelta(days=day)).timestamp()
     return validity.failures(now_s)
 
