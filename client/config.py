@@ -28,6 +28,9 @@ TOKEN_BYTES_MAX = 8192
 """The maximum size of a token or a token file, in bytes."""
 
 _PLAIN = "http://"
+_HEADER_NAME = re.compile(
+    r"(?!x-vault-|x-holdfast-|grpc-|content-|(?:te|connection|transfer-encoding)$|.*-bin$)[a-z0-9_.-]+", re.I | re.A
+)
 _PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 
 
@@ -67,6 +70,7 @@ class ClientConfig:
         uses the first response. At most 5 % of reads are hedged. Each extra request consumes one use of a use-limited
         token.
     proxy_url: an HTTP proxy, which overrides the process's `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+    headers: further request headers as pairs of name and value, for a proxy or the audit log.
     ca_directory: the directory that `ca_data` was read from. Set by `from_environment`.
     ports: the choice between ports 8200 and 443, which derived copies share. Set by `from_environment`.
     """
@@ -86,6 +90,7 @@ class ClientConfig:
     mfa: str = field(default="", repr=False)
     ca_data: str = field(default="", repr=False)
     proxy_url: str = field(default="", repr=False, kw_only=True)
+    headers: tuple[tuple[str, str], ...] = field(default=(), repr=False, kw_only=True)
     ca_directory: Path | None = field(default=None, repr=False, compare=False, kw_only=True)
     ports: PortChoice | None = field(default=None, repr=False, compare=False, kw_only=True)
 
@@ -120,6 +125,11 @@ class ClientConfig:
             )
         if self.mfa and not re.fullmatch(r"[!-~ ]+:[!-~ ]+", self.mfa):
             raise LocalError("an MFA passcode must have the form METHOD:CODE.", field="mfa")
+        if not all(_HEADER_NAME.fullmatch(name) and re.fullmatch("[ -~]*", value) for name, value in self.headers):
+            raise LocalError(
+                "a header must be printable ASCII, and not one that the client sets, such as X-Vault-Token.",
+                field="headers",
+            )
         object.__setattr__(self, "namespace", "" if namespace == "root" else namespace)
 
     @property
@@ -155,45 +165,51 @@ class ClientConfig:
         or for a token file that other users can access.
         """
         env = os.environ if environment is None else environment
-        settings: dict[str, Any] = {}
-        if address := lookup(env, "ADDR"):
-            settings["addresses"] = address
-        settings["proxy_url"] = lookup(env, "PROXY_ADDR") or lookup(env, "HTTP_PROXY")
-        for name, key in (
-            ("CACERT", "ca_file"),
-            ("CLIENT_CERT", "client_cert_file"),
-            ("CLIENT_KEY", "client_key_file"),
-        ):
-            if value := lookup(env, name):
-                settings[key] = Path(value)
-        for name, key in (
-            ("TLS_SERVER_NAME", "tls_server_name"),
-            ("NAMESPACE", "namespace"),
-            ("TOKEN", "token"),
-            ("MFA", "mfa"),
-        ):
-            if value := lookup(env, name):
-                settings[key] = value
-        if value := lookup(env, "CLIENT_TIMEOUT"):
-            settings["timeout_s"] = parse_duration(value, field="HOLDFAST_CLIENT_TIMEOUT").total_seconds()
-        if value := lookup(env, "MAX_RETRIES"):
-            if not re.fullmatch(r"\d{1,4}", value):
-                raise LocalError(f"HOLDFAST_MAX_RETRIES: {value!r} is not a number.", field="max_retries")
-            settings["max_retries"] = int(value)
-        if value := lookup(env, "WRAP_TTL"):
-            settings["wrap_ttl_s"] = parse_duration(value, field="HOLDFAST_WRAP_TTL").total_seconds()
-        settings.update({key: value for key, value in overrides.items() if value is not None})
-        if "ca_file" not in settings and "ca_data" not in settings:
-            if value := lookup(env, "CACERT_BYTES"):
-                settings["ca_data"] = value
-            elif value := lookup(env, "CAPATH"):
-                settings["ca_data"] = read_ca_directory(Path(value))
-                settings["ca_directory"] = Path(value)
+        settings = read_settings(env, overrides)
         if overrides.get("addresses") is None and not _has_tls_pipe(settings):
             settings["ports"] = _find_port_choice(env)
         if not settings.get("token"):
             settings["token"] = read_token_file((home or Path.home()) / TOKEN_FILE_NAME)
         return cls(**settings)
+
+
+def read_settings(env: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the arguments of `ClientConfig` that the variables or the overrides set. Raises LocalError."""
+    settings: dict[str, Any] = {}
+    if address := lookup(env, "ADDR"):
+        settings["addresses"] = address
+    settings["proxy_url"] = lookup(env, "PROXY_ADDR") or lookup(env, "HTTP_PROXY")
+    for name, key in (
+        ("CACERT", "ca_file"),
+        ("CLIENT_CERT", "client_cert_file"),
+        ("CLIENT_KEY", "client_key_file"),
+    ):
+        if value := lookup(env, name):
+            settings[key] = Path(value)
+    for name, key in (
+        ("TLS_SERVER_NAME", "tls_server_name"),
+        ("NAMESPACE", "namespace"),
+        ("TOKEN", "token"),
+        ("MFA", "mfa"),
+    ):
+        if value := lookup(env, name):
+            settings[key] = value
+    if value := lookup(env, "CLIENT_TIMEOUT"):
+        settings["timeout_s"] = parse_duration(value, field="HOLDFAST_CLIENT_TIMEOUT").total_seconds()
+    if value := lookup(env, "MAX_RETRIES"):
+        if not re.fullmatch(r"\d{1,4}", value):
+            raise LocalError(f"HOLDFAST_MAX_RETRIES: {value!r} is not a number.", field="max_retries")
+        settings["max_retries"] = int(value)
+    if value := lookup(env, "WRAP_TTL"):
+        settings["wrap_ttl_s"] = parse_duration(value, field="HOLDFAST_WRAP_TTL").total_seconds()
+    settings.update({key: value for key, value in overrides.items() if value is not None})
+    if "ca_file" not in settings and "ca_data" not in settings:
+        if value := lookup(env, "CACERT_BYTES"):
+            settings["ca_data"] = value
+        elif value := lookup(env, "CAPATH"):
+            settings["ca_data"] = read_ca_directory(Path(value))
+            settings["ca_directory"] = Path(value)
+    return settings
 
 
 def lookup(environment: Mapping[str, str], name: str) -> str:
@@ -297,7 +313,7 @@ def read_token_file(path: Path) -> str:
     return checked_token(content.decode("utf-8-sig", "replace"))
 
 
-def write_token_file(path: Path, token: str) -> None:
+def write_token_file(path: Path, token: str, *, end: str = "\n") -> None:
     """Atomically write `token` to a file that only this user can access. Raises LocalError on failure."""
     partial = path.with_name(f"{path.name}.{os.getpid()}.new")
     try:
@@ -306,7 +322,7 @@ def write_token_file(path: Path, token: str) -> None:
         with create_private(partial) as file:
             if find_exposure(file.fileno(), partial) is not None:
                 raise OSError(errno.EPERM, "its file system cannot keep it private. Set HOLDFAST_TOKEN instead")
-            file.write(f"{checked_token(token)}\n".encode())
+            file.write(f"{checked_token(token)}{end}".encode())
         partial.replace(path)
     except OSError as problem:
         with contextlib.suppress(OSError):

@@ -190,7 +190,7 @@ class ClientState:
 
     def _common_metadata(self) -> tuple[tuple[str, str], ...]:
         pairs = ("x-holdfast-token", self._token), ("x-holdfast-namespace", self.config.namespace)
-        return tuple((name, value) for name, value in pairs if value)
+        return tuple((name.lower(), value) for name, value in (*pairs, *self.config.headers) if value)
 
     def transport(self, address: str) -> Transport:
         """Return the kind of channel for the next attempt at `address`."""

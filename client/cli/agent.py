@@ -145,8 +145,8 @@ def _log_settings(app: App, configured: LogSettings, flags: Mapping[str, Any]) -
     """Return the log's settings. Flags override the environment, which overrides the file."""
     age = flags["log_rotate_duration"]
     given: dict[str, Any] = {
-        "level": flags["log_level"] or lookup(app.environment, "LOG_LEVEL") or None,
-        "format": flags["log_format"] or lookup(app.environment, "LOG_FORMAT") or None,
+        "level": flags["log_level"] or lookup(app.variables, "LOG_LEVEL") or None,
+        "format": flags["log_format"] or lookup(app.variables, "LOG_FORMAT") or None,
         "file": "" if flags["check"] else flags["log_file"],
         "rotate_bytes": flags["log_rotate_bytes"],
         "rotate_s": parse_duration(age, field="-log-rotate-duration").total_seconds() if age else None,
@@ -191,9 +191,9 @@ def _client_config(app: App, settings: AgentSettings, ignored: Collection[str] =
 
 def _client_config_like_vault(app: App, settings: AgentSettings) -> ClientConfig:
     """Return the connection settings of Vault Agent: variables override the block, and a URL has its scheme's port."""
-    overridden = [name for name, variables in _VARIABLES.items() if any(lookup(app.environment, v) for v in variables)]
+    overridden = [name for name, variables in _VARIABLES.items() if any(lookup(app.variables, v) for v in variables)]
     config = _client_config(app, settings, overridden)
-    written = app.settings.get("addresses") or lookup(app.environment, "ADDR") or settings.client.get("addresses", "")
+    written = app.settings.get("addresses") or lookup(app.variables, "ADDR") or settings.client.get("addresses", "")
     if portless := re.fullmatch(r"(http(s?)://(?:\[.+\]|[^:/,]+))/?", written.strip()):
         return replace(config, addresses=f"{portless[1]}:{443 if portless[2] else 80}")
     return config

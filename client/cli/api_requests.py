@@ -21,7 +21,6 @@ from holdfast.client.results import LogicalResponse
 from holdfast.common import json_codec
 from holdfast.proto.v1 import logical_pb2
 
-_TOKEN = "$(holdfast print token)"  # noqa: S105  (what the shell puts it in place of)
 _VERBS = {"read": "GET", "list": "LIST", "write": "PUT", "patch": "PATCH", "delete": "DELETE"}
 _SNAPSHOT = "sys/storage/raft/snapshot"
 _CAPABILITIES = {"write": ("create", "update")}
@@ -76,10 +75,13 @@ class ApiRequest:
                 return logical.delete(self.path, self.data)
         return logical.write(self.path, self.data)
 
-    def as_curl(self, config: ClientConfig) -> str:
+    def as_curl(
+        self, config: ClientConfig, *, program: str = "holdfast", prefix: str = "", socket_path: str = ""
+    ) -> str:
         """Return the equivalent curl command. The token is not included: the shell substitutes it at run time."""
         if self.is_upload:
             raise LocalError("this command uploads a file, so it does not support -output-curl-string.")
+        print_token = f"$({program} print token)"
         words = ["curl"]
         if self.operation != "read":
             words += ["-X", _VERBS[self.operation]]
@@ -87,25 +89,28 @@ class ApiRequest:
             ("--cacert", config.ca_file),
             ("--cert", config.client_cert_file),
             ("--key", config.client_key_file),
+            ("--unix-socket", socket_path),
         ):
             words += [flag, shlex.quote(str(file))] if file else []
         words += ["-H", '"X-Vault-Request: true"']
         if config.token:
-            words += ["-H", f'"X-Vault-Token: {_TOKEN}"']
+            words += ["-H", f'"X-Vault-Token: {print_token}"']
         if config.namespace:
             words += ["-H", shlex.quote(f"X-Vault-Namespace: {config.namespace}/")]
         if config.wrap_ttl_s:
             words += ["-H", f'"X-Vault-Wrap-TTL: {int(config.wrap_ttl_s)}s"']
         if config.mfa:
             words += ["-H", shlex.quote(f"X-Vault-MFA: {config.mfa}")]
-        url = f"{config.url(config.targets[0])}/v1/{quote(self.path.strip('/'), safe='/')}"
+        for name, value in config.headers:
+            words += ["-H", shlex.quote(f"{name}: {value}")]
+        url = f"{config.url(config.targets[0])}{prefix}/v1/{quote(self.path.strip('/'), safe='/')}"
         if self.data and self.operation in ("read", "list", "delete"):
             url += "?" + urlencode({name: _parameter(value) for name, value in self.data.items()})
         elif self.data:
             kind = "application/merge-patch+json" if self.operation == "patch" else "application/json"
             body = shlex.quote(json_codec.dumps(self.data))
             if config.token:  # the body may contain the caller's own token
-                body = body.replace(config.token, f"'\"{_TOKEN}\"'")
+                body = body.replace(config.token, f"'\"{print_token}\"'")
             words += ["-H", f'"Content-Type: {kind}"', "-d", body]
         return " ".join([*words, shlex.quote(url)])
 

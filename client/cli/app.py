@@ -11,23 +11,26 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 from click.shell_completion import CompletionItem
 
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
-from holdfast.client.cli.errors import Declined, ReplacementOutput, RequestDenied
+from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, named_values, parse_data
+from holdfast.client.cli.differences import VAULT_COMMANDS, Difference, Scope
+from holdfast.client.cli.errors import Declined, ReplacementOutput, RequestDenied, format_as_vault, format_for_stderr
 from holdfast.client.cli.output import Format, raw, to_json, to_yaml
 from holdfast.client.cli.text import decode_document, decoded, input_line
-from holdfast.client.config import TOKEN_FILE_NAME, ClientConfig, lookup
+from holdfast.client.config import TOKEN_FILE_NAME, ClientConfig, lookup, read_ca_directory
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
+    from holdfast.client.cli.vault.client import VaultClient
     from holdfast.client.sync import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -37,7 +40,10 @@ CLI_RETRIES = 4
 """The default number of retries. It is low because a user is waiting."""
 
 
-_CLI_ONLY_SETTINGS = frozenset({"format", "non_interactive", "output_curl", "output_policy", "tls_skip_verify"})
+_CLI_ONLY_SETTINGS = frozenset(
+    {"format", "non_interactive", "output_curl", "output_policy", "tls_skip_verify"}
+    | {"agent_address", "disable_redirects", "policy_override"}
+)
 """Global flags that are not part of the client configuration."""
 
 
@@ -48,11 +54,42 @@ class App:
     environment: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
     home: Path = field(default_factory=Path.home)
     settings: dict[str, Any] = field(default_factory=dict, repr=False)
+    vault_name: str = ""
+    """The name by which `holdfast-vault` was called. It is empty for `holdfast`."""
+    command: str = ""
+    """The running command, such as "kv get"."""
+    login_wrap_ttl_s: float = 0
+    """The wrapping TTL of a login's response, which is otherwise never wrapped."""
+
+    @property
+    def program(self) -> str:
+        """The name of the program."""
+        return self.vault_name or "holdfast"
+
+    def follows(self, difference: Difference) -> bool:
+        """Return whether to behave as Vault's command in one of the ways in which `holdfast` differs from it."""
+        scope = difference.value.scope
+        is_in_scope = scope is Scope.ALL_COMMANDS or (scope is Scope.VAULT_COMMANDS and self.command in VAULT_COMMANDS)
+        return bool(self.vault_name) and is_in_scope
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The part of the environment that has the command's settings."""
+        if not self.follows(Difference.VARIABLES):
+            return self.environment
+        return {name: value for name, value in self.environment.items() if name.startswith("VAULT_")}
+
+    @cached_property
+    def stored_token(self) -> str:
+        """The token of `Difference.TOKEN_STORE`. A token helper runs only once."""
+        from holdfast.client.cli.vault.settings import token_store
+
+        return token_store(self).get()
 
     @property
     def format(self) -> Format:
         """The output format: `-format`, else HOLDFAST_FORMAT, else table."""
-        chosen = self.settings.get("format") or lookup(self.environment, "FORMAT").lower() or "table"
+        chosen = self.settings.get("format") or lookup(self.variables, "FORMAT").lower() or "table"
         if chosen not in set(Format):
             raise LocalError(f"HOLDFAST_FORMAT must be table, json or yaml, not {chosen!r}.", field="format")
         return Format(chosen)
@@ -66,12 +103,20 @@ class App:
 
         With -output-curl-string or -output-policy, the client prints the first request instead of sending it.
         """
+        if self.follows(Difference.REQUESTS):
+            return cast("Client", self.vault_client(**overrides))
         from holdfast.client.cli.command_client import CommandClient, Output
 
         outputs = [output for output in Output if self.settings.get(f"output_{output.value}")]
         return self._create_client(
             lambda config: CommandClient(config, outputs[0] if outputs else None, self._print_warning), overrides
         )
+
+    def vault_client(self, **overrides: Any) -> VaultClient:
+        """Return a client of Vault's HTTP API."""
+        from holdfast.client.cli.vault.settings import create_client
+
+        return create_client(self, self.config(**overrides), shows_requests=self.shows_requests)
 
     def read(self, path: str) -> dict[str, Any]:
         """Read a path and return the response data."""
@@ -113,6 +158,11 @@ class App:
         if not (self.shows_requests or self.config().wrap_ttl_s):
             yield client
             return
+        if self.follows(Difference.REQUESTS):
+            from holdfast.client.cli.vault.settings import create_client
+
+            yield cast("Client", create_client(self, self.config(wrap_ttl_s=0), shows_requests=False))
+            return
         from holdfast.client.cli.command_client import QuietClient
 
         with self._create_client(QuietClient, {"wrap_ttl_s": 0}) as other:
@@ -142,6 +192,12 @@ class App:
     def connection_config(self, **overrides: Any) -> ClientConfig:
         """Return `config`, which with -tls-skip-verify trusts the certificate that the node presents."""
         config = self.config(**overrides)
+        if self.follows(Difference.ADDRESS):
+            from holdfast.client.cli.vault.settings import require_plain_address
+
+            require_plain_address(self)
+        if self.settings.get("agent_address"):
+            raise LocalError("-agent-address works only with Vault's commands in `holdfast-vault`. Use -address.")
         if not self.skips_verification() or not any(map(config.uses_tls, config.targets)):
             return config
         from holdfast.client.cli.tls_skip_verify import WARNING, trust_presented_certificate
@@ -153,7 +209,7 @@ class App:
         """Return whether the flag, the environment or `default` disables TLS verification."""
         skip = self.settings.get("tls_skip_verify")
         if skip is None:
-            skip = default or lookup(self.environment, "SKIP_VERIFY").lower() in ("1", "t", "true")
+            skip = default or lookup(self.variables, "SKIP_VERIFY").lower() in ("1", "t", "true")
         return bool(skip)
 
     def config(self, **overrides: Any) -> ClientConfig:
@@ -166,7 +222,16 @@ class App:
             flags["timeout_s"] = parse_duration(flags["timeout_s"], field="-timeout").total_seconds()
         if flags.get("wrap_ttl_s"):
             flags["wrap_ttl_s"] = parse_duration(flags["wrap_ttl_s"], field="-wrap-ttl").total_seconds()
-        if not lookup(self.environment, "MAX_RETRIES"):
+        if (directory := flags.pop("ca_directory", None)) and not flags.get("ca_file"):
+            flags["ca_directory"] = Path(directory)
+            flags["ca_data"] = read_ca_directory(Path(directory))
+        if flags.get("headers"):
+            flags["headers"] = tuple(named_values(flags["headers"], "-header=NAME=VALUE", field="-header").items())
+        if self.follows(Difference.ADDRESS):
+            from holdfast.client.cli.vault.settings import build_config
+
+            return build_config(self, flags, overrides)
+        if not lookup(self.variables, "MAX_RETRIES"):
             flags["max_retries"] = CLI_RETRIES
         return ClientConfig.from_environment(self.environment, home=self.home, **(flags | overrides))
 
@@ -182,6 +247,11 @@ class App:
 
     def show_field(self, fields: Mapping[str, object], name: str) -> None:
         """Print the raw value of one field. A newline follows only on a terminal."""
+        if self.follows(Difference.EMPTY_RESULT):
+            from holdfast.client.cli.vault.output import show_field
+
+            show_field(self, fields, name)
+            return
         if name not in fields:
             raise NotFound(f"the response has no field {name!r}.")
         if self.format is Format.TABLE:
@@ -189,10 +259,33 @@ class App:
         else:
             self.show(fields[name], str)
 
-    def print_message(self, text: str) -> None:
-        """Print a success message, unless the format is JSON or YAML."""
-        if self.format is Format.TABLE:
+    def print_message(self, text: str, *, vault: str = "") -> None:
+        """Print a success message, unless the format is JSON or YAML. Vault's command prints `vault`, in any format."""
+        if vault and self.follows(Difference.OUTPUT):
+            click.echo(vault)
+        elif self.format is Format.TABLE:
             click.echo(text)
+
+    def print_error(self, error: HoldfastError) -> None:
+        """Print an error to standard error."""
+        is_vault = self.follows(Difference.ERRORS)
+        click.echo(
+            self.reword(format_as_vault(error) if is_vault else format_for_stderr(error, self.error_format)), err=True
+        )
+
+    @property
+    def error_format(self) -> Format:
+        """The format of errors, also of one about the selected format."""
+        try:
+            return Format.TABLE if self.follows(Difference.ERRORS) else self.format
+        except HoldfastError:
+            return Format.TABLE
+
+    def reword(self, text: str) -> str:
+        """Return help or advice with the names of the variables that this program reads."""
+        if not self.follows(Difference.VARIABLES):
+            return text
+        return text.replace("HOLDFAST_", "VAULT_").replace("holdfast login", f"{self.program} login")
 
     def key_share(self, arguments: str | None, nonce: str = "") -> str:
         """Return the key share that was given as the command's argument (`arguments`).
@@ -250,7 +343,7 @@ class App:
         There is no prompt for a request that is only printed, nor without a terminal, so that scripts written for Vault
         run unchanged.
         """
-        if yes or self.shows_requests or not self.interactive:
+        if yes or self.shows_requests or not self.interactive or self.follows(Difference.PROMPTS):
             return
         click.echo(f"{question} Type yes to continue: ", nl=False, err=True)
         if sys.stdin.readline().strip().lower() != "yes":
@@ -296,7 +389,7 @@ def hidden(prompt: str) -> str:
 
 
 def _store_global_flag(context: click.Context, parameter: click.Parameter, value: object) -> None:
-    if value is None:
+    if value is None or value == ():
         return
     app = context.ensure_object(App)
     assert parameter.name is not None
@@ -314,6 +407,7 @@ def _global(flag: str, name: str, text: str, *, also: tuple[str, ...] = (), **kw
 GLOBAL_OPTIONS: tuple[click.Option, ...] = (
     _global("--address", "addresses", "Node address as host:port, or a comma-separated list.", metavar="ADDRESS"),
     _global("--ca-cert", "ca_file", "The cluster's CA certificate (PEM).", type=click.Path(), metavar="FILE"),
+    _global("--ca-path", "ca_directory", "Directory of CA certificates (PEM).", type=click.Path(), metavar="DIRECTORY"),
     _global("--client-cert", "client_cert_file", "Client certificate (PEM).", type=click.Path(), metavar="FILE"),
     _global(
         "--client-key",
@@ -334,8 +428,19 @@ GLOBAL_OPTIONS: tuple[click.Option, ...] = (
     ),
     _global("--wrap-ttl", "wrap_ttl_s", "Wrap the response in a token with this TTL, e.g. 5m.", metavar="DURATION"),
     _global("--mfa", "mfa", "MFA passcode, for paths whose policy requires MFA.", metavar="METHOD:CODE"),
+    _global(
+        "--header", "headers", "Header to add to each request. Can be repeated.", multiple=True, metavar="NAME=VALUE"
+    ),
+    _global("--agent-address", "agent_address", "Address of an agent or proxy.", hidden=True),
+    _global("--disable-redirects", "disable_redirects", "Follow no redirect.", is_flag=True, default=None, hidden=True),
+    _global("--policy-override", "policy_override", "No effect.", is_flag=True, default=None, hidden=True),
     _global("--timeout", "timeout_s", "Request timeout, including retries, e.g. 10s.", metavar="DURATION"),
-    _global("--format", "format", "Output format.", type=click.Choice([str(choice) for choice in Format])),
+    _global(
+        "--format",
+        "format",
+        "Output format.",
+        type=click.Choice([str(choice) for choice in Format], case_sensitive=False),
+    ),
     _global(
         "--tls-skip-verify/--no-tls-skip-verify",
         "tls_skip_verify",
@@ -377,6 +482,7 @@ class _Common(click.Command):
         """Run the command, or print the request or the wrapping token that replaces its output."""
         app = ctx.ensure_object(App)
         if not isinstance(self, click.Group):
+            app.command = ctx.command_path.partition(" ")[2]
             app.require_printable(ctx)
         try:
             return super().invoke(ctx)
@@ -389,6 +495,14 @@ class _Common(click.Command):
             if not isinstance(self, click.Group):
                 denial.can_print_policy = not find_obstacle(ctx, as_policy=True)
             raise
+
+    def get_help(self, ctx: click.Context) -> str:
+        """Return the help, with the examples and the variables of the program that runs."""
+        app = ctx.find_object(App)
+        text = super().get_help(ctx)
+        if app is None or not app.vault_name:
+            return text
+        return app.reword(text).replace(" holdfast ", f" {app.program} ").replace(TOKEN_FILE_NAME, ".vault-token")
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         if isinstance(self, click.Group):
@@ -487,6 +601,13 @@ ignored_yes_option = click.option(
     "--yes", is_flag=True, expose_value=False, hidden=True, help="No effect: this command does not prompt."
 )
 field_option = click.option("--field", default="", metavar="NAME", help="Print only the raw value of this field.")
+raw_format_option = click.option(
+    "--format",
+    type=click.Choice([*map(str, Format), "raw"], case_sensitive=False),
+    callback=_store_global_flag,
+    expose_value=False,
+    help="Output format. With raw, the HTTP response's body is printed unchanged.",
+)
 mount_option = click.option(
     "--mount",
     default="",

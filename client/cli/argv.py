@@ -95,6 +95,19 @@ def _options(command: click.Command, *, below: bool = False) -> Iterable[click.O
                 yield from _options(part, below=True)
 
 
+def move_accessor_switch(arguments: Sequence[str]) -> Sequence[str]:
+    """Move the switch `-accessor` of Vault's `token` commands to the accessor, which follows all flags."""
+    switches = [word for word in arguments if re.fullmatch("--?accessor(=true|=false)?", word)]
+    if not switches or arguments[0] != "token":
+        return arguments
+    index = arguments.index(switches[0])
+    words = [word for word in arguments if word not in switches]
+    is_before_value = index < len(words) and not words[index].startswith("-")
+    if not switches[0].endswith("=false"):
+        words.insert(index if is_before_value else -2 if "capabilities" in words[:2] else -1, "-accessor")
+    return words
+
+
 def normalize(arguments: Sequence[str], vocabulary: Vocabulary) -> list[str]:
     """Return `arguments` with two dashes on long flags and no values on boolean flags."""
     result: list[str] = []

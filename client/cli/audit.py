@@ -11,6 +11,7 @@ from holdfast.client.cli.audit_chain import Chains, verify_files
 from holdfast.client.cli.audit_search import search
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.operation_token_option import operation_token_parameter, required_operation_token
 from holdfast.client.cli.output import table
@@ -36,8 +37,9 @@ audit.add_command(search)
 @click.argument("options", nargs=-1)
 @click.option("--path", default="", metavar="PATH", help="Path of the audit device.  [default: the type]")
 @click.option("--description", default="", metavar="TEXT", help="Human-readable description of the audit device.")
+@click.option("--local", is_flag=True, hidden=True)  # no device is replicated
 @pass_app
-def enable(app: App, type_: str, options: tuple[str, ...], path: str, description: str) -> None:
+def enable(app: App, type_: str, options: tuple[str, ...], path: str, description: str, *, local: bool) -> None:
     """Enable an audit device on every node.
 
     From then on, a request is served only if at least one audit device records it.
@@ -49,8 +51,12 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
     """
     device_options = named_values(options, "options as name=value", field="options")
     path = path.strip("/") or type_
-    app.write(f"sys/audit/{path}", {"type": type_, "description": description, "options": device_options})
-    app.print_message(f"Enabled the {type_} audit device at {path}/ on every node.")
+    device = {"type": type_, "description": description, "options": device_options}
+    app.write(f"sys/audit/{path}", device | ({"local": True} if local else {}))
+    app.print_message(
+        f"Enabled the {type_} audit device at {path}/ on every node.",
+        vault=f"Success! Enabled the {type_} audit device at: {path}/",
+    )
 
 
 @audit.command(cls=Command, context_settings=SETTINGS)
@@ -65,7 +71,7 @@ def disable(app: App, path: str) -> None:
       holdfast audit disable file
     """
     app.delete(f"sys/audit/{path.strip('/')}")
-    app.print_message("Disabled.")
+    app.print_message("Disabled.", vault=f"Success! Disabled audit device (if it was enabled) at: {path.strip('/')}/")
 
 
 @audit.command(cls=Command, context_settings=SETTINGS)
@@ -94,11 +100,9 @@ def replace(
 
 
 @audit.command("list", cls=Command, context_settings=SETTINGS)
-@click.option(
-    "--detailed", is_flag=True, expose_value=False, help="Accepted for Vault compatibility; details are always shown."
-)
+@click.option("--detailed", is_flag=True, help="Accepted for Vault compatibility; details are always shown.")
 @pass_app
-def list_(app: App) -> None:
+def list_(app: App, *, detailed: bool) -> None:
     """List the enabled audit devices.
 
     \b
@@ -107,6 +111,11 @@ def list_(app: App) -> None:
       holdfast audit list -format=json
     """
     devices = app.read("sys/audit")
+    if app.follows(Difference.EMPTY_RESULT):
+        from holdfast.client.cli.vault.listings import show_audit_devices
+
+        show_audit_devices(app, devices, detailed=detailed)
+        return
     rows = [
         [path, device["type"], " ".join(f"{k}={v}" for k, v in device["options"].items()), device["description"]]
         for path, device in devices.items()

@@ -8,16 +8,18 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.login.commands import METHODS, log_in
 from holdfast.client.cli.mount_settings import (
-    given_settings,
-    local_option,
+    creation_settings,
+    enabling_parameters,
     lockout_settings,
     mount_settings,
-    mount_table,
+    move_mount,
+    show_mounts,
     token_type_option,
+    tuning_parameters,
 )
-from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
 
 _LOGIN_HELP = {
@@ -94,19 +96,18 @@ def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
       holdfast auth list
       holdfast auth list -detailed
     """
-    mounts = app.read("sys/auth")
-    app.show(mounts, lambda: mount_table(mounts, detailed=detailed))
+    show_mounts(app, "auth", app.read("sys/auth"), detailed=detailed)
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
 @click.argument("type_", metavar="TYPE", shell_complete=completers.plugins("auth"))
 @click.option("--path", default="", metavar="PATH", help="Mount path of the auth method.  [default: the type]")
 @click.option("--description", default="", metavar="TEXT", help="Human-readable description of the auth method.")
-@local_option
+@creation_settings
 @token_type_option
 @mount_settings
 @pass_app
-def enable(app: App, /, type_: str, path: str, description: str, local: bool, **settings: Any) -> None:  # noqa: FBT001
+def enable(app: App, /, type_: str, path: str, **flags: Any) -> None:
     """Enable an auth method.
 
     \b
@@ -114,12 +115,14 @@ def enable(app: App, /, type_: str, path: str, description: str, local: bool, **
       holdfast auth enable userpass
       holdfast auth enable -path=machines -description="the fleet" approle
     """
-    path = _strip_auth_prefix(path) or type_
-    parameters: dict[str, Any] = {"type": type_, "description": description} | ({"local": True} if local else {})
-    if config := given_settings(settings):
-        parameters["config"] = config
+    parameters = enabling_parameters(type_, flags)
+    named = parameters["type"]
+    path = _strip_auth_prefix(path) or named
     app.write(f"sys/auth/{path}", parameters)
-    app.print_message(f"Enabled the {type_} auth method at auth/{path}/.")
+    app.print_message(
+        f"Enabled the {named} auth method at auth/{path}/.",
+        vault=f"Success! Enabled {named} {'plugin' if type_ == 'plugin' else 'auth method'} at: {path}/",
+    )
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -138,11 +141,10 @@ def tune(app: App, /, path: str, **settings: Any) -> None:
       holdfast auth tune -default-lease-ttl=8h -max-lease-ttl=24h userpass
       holdfast auth tune -user-lockout-threshold=3 -user-lockout-duration=1h userpass
     """
-    parameters = given_settings(settings)
-    if not parameters:
-        raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
-    app.write(f"sys/auth/{_strip_auth_prefix(path)}/tune", parameters)
-    app.print_message("Changed.")
+    path = _strip_auth_prefix(path)
+    base = "sys/mounts/auth" if app.follows(Difference.AUTH_TUNING) else "sys/auth"
+    app.write(f"{base}/{path}/tune", tuning_parameters(app, settings))
+    app.print_message("Changed.", vault=f"Success! Tuned the auth method at: {path}/")
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -159,9 +161,7 @@ def move(app: App, source: str, destination: str) -> None:
     Example:
       holdfast auth move userpass people
     """
-    source, destination = _strip_auth_prefix(source), _strip_auth_prefix(destination)
-    app.write("sys/remount", {"from": f"auth/{source}", "to": f"auth/{destination}"})
-    app.print_message(f"Moved to auth/{destination}/.")
+    move_mount(app, "auth method", f"auth/{_strip_auth_prefix(source)}", f"auth/{_strip_auth_prefix(destination)}")
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -180,7 +180,7 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     path = _strip_auth_prefix(path)
     app.confirm(f"This revokes every token issued by auth/{path}/ and permanently destroys its data.", yes=yes)
     app.delete(f"sys/auth/{path}")
-    app.print_message("Disabled.")
+    app.print_message("Disabled.", vault=f"Success! Disabled the auth method (if it existed) at: {path}/")
 
 
 @auth.command("help", cls=Command, context_settings=SETTINGS)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.output import pairs
 from holdfast.client.cli.responses import envelope
 
@@ -25,6 +26,11 @@ _NAMES = {
 
 def show_auth(app: App, response: LogicalResponse, field: str = "", *, heading: str = "") -> None:
     """Print the token in a response, or one field of it."""
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault.output import show_secret
+
+        show_secret(app, response, field)
+        return
     auth: Mapping[str, Any] = response.auth or {}
     if field:
         app.show_field(named(auth), field)

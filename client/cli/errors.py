@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Protocol
 
 import click
@@ -45,6 +46,40 @@ class RequestDenied(errors.PermissionDenied):
     """The capabilities and the path. They are not part of the message, which never has a secret's name."""
     can_print_policy = False
     """Whether the command supports -output-policy."""
+
+
+class NoValue(errors.NotFound):
+    """A read or a list found nothing. Scripts for Vault recognize that by a phrase."""
+
+    def __init__(self, message: str, *, path: str, phrase: str = "No value found at") -> None:
+        super().__init__(message)
+        self.vault_phrase = f"{phrase} {path}"
+
+
+@contextmanager
+def reading(path: str) -> Iterator[None]:
+    """Turn NotFound into NoValue."""
+    try:
+        yield
+    except NoValue:
+        raise
+    except errors.NotFound as error:
+        missing = NoValue(error.message, path=path)
+        missing.field = error.field
+        missing.details = error.details
+        raise missing from None
+
+
+def _vault_phrase(error: HoldfastError) -> str:
+    """Return the line by which scripts for Vault recognize an error, or an empty string."""
+    if isinstance(error, errors.AlreadyInitialized):
+        return "Vault is already initialized"
+    return error.vault_phrase if isinstance(error, NoValue) else ""
+
+
+def format_as_vault(error: HoldfastError) -> str:
+    """Format an error for standard error, as Vault's command does."""
+    return plain(error.vault_phrase if isinstance(error, NoValue) else f"Error: {error.message}")
 
 
 def is_denied_by_policies(error: HoldfastError) -> bool:
@@ -94,8 +129,12 @@ def format_for_stderr(error: HoldfastError, chosen: Format) -> str:
         }
         if isinstance(error, RequestDenied) and error.access:
             facts["denied"] = error.access
+        if phrase := _vault_phrase(error):
+            facts["vault_phrase"] = phrase
         return to_json({"error": facts})
     lines = [f"Error: {plain(error.message)}"]
+    if phrase := _vault_phrase(error):
+        lines.append(plain(phrase))
     if isinstance(error, RequestDenied) and error.access:
         lines.append(f"Denied: {plain(error.access)}")
     if nodes := describe_tried_nodes(error):

@@ -7,6 +7,7 @@ import click
 from holdfast.client import config
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
@@ -61,7 +62,9 @@ def renew(app: App, lease_id: str, increment: str) -> None:
 @lease.command(cls=Command, context_settings=SETTINGS)
 @click.argument("lease_id", metavar="LEASE|PREFIX", shell_complete=completers.leases)
 @click.option("--prefix", is_flag=True, help="Revoke all leases and tokens issued under this path.")
-@click.option("--force", is_flag=True, help="With -prefix: remove the leases even if revoking their secrets fails.")
+@click.option(
+    "-f", "--force", is_flag=True, help="With -prefix: remove the leases even if revoking their secrets fails."
+)
 @click.option("--sync", is_flag=True, help="Wait for the revocation instead of queuing it on the leader.")
 @click.option(
     "--local",
@@ -84,6 +87,9 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local
         raise LocalError("-force requires -prefix.", field="-force")
     if local and not prefix:
         raise LocalError("-local requires -prefix.", field="-local")
+    if app.follows(Difference.NOTHING_TO_DO):
+        _revoke_as_vault(app, lease_id.strip("/"), prefix=prefix, force=force, sync=sync, local=local)
+        return
     if force and sync:
         raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
     data: dict[str, object] = {"sync": True} if sync else {}
@@ -110,8 +116,21 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local
     show_response(app, response, "", done="Revoked." if sync else "Revocation queued.")
 
 
+def _revoke_as_vault(app: App, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
+    data = {} if force else {"sync": sync}
+    if prefix and sync and (local or _is_local_by_default(app)):
+        data["local"] = True
+    app.write(f"sys/leases/revoke{'-force' if force else '-prefix' if prefix else ''}/{target}", data)
+    if force:
+        click.echo(f"Success! Force revoked any leases with prefix: {target}")
+    elif sync:
+        click.echo(f"Success! Revoked {'any leases with prefix' if prefix else 'lease'}: {target}")
+    else:
+        click.echo("All revocation operations queued successfully!")
+
+
 def _is_local_by_default(app: App) -> bool:
-    text = config.lookup(app.environment, "REVOKE_LOCAL") or "false"
+    text = config.lookup(app.variables, "REVOKE_LOCAL") or "false"
     try:
         return bool(click.BOOL.convert(text, None, None))
     except click.BadParameter:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app
+from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app, raw_format_option
 from holdfast.client.cli.auth_output import show_auth
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import reading
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
@@ -23,14 +26,17 @@ if TYPE_CHECKING:
 
 _path = click.argument("path", shell_complete=completers.any_path)
 _data = click.argument("data", nargs=-1, shell_complete=completers.data)
+_snapshot_id = click.option("--snapshot-id", default="", metavar="ID", help="Read from this loaded snapshot.")
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @_path
 @_data
 @field_option
+@raw_format_option
+@_snapshot_id
 @pass_app
-def read(app: App, path: str, data: tuple[str, ...], field: str) -> None:
+def read(app: App, path: str, data: tuple[str, ...], field: str, snapshot_id: str) -> None:
     """Read data from an API path.
 
     \b
@@ -38,12 +44,21 @@ def read(app: App, path: str, data: tuple[str, ...], field: str) -> None:
       holdfast read auth/token/lookup-self
       holdfast read -format=json secret/data/myapp/db
     """
-    parameters = app.data(data).fields
-    with app.client() as client, _kv_path_hint(app, client, path, "get"):
+    parameters = app.data(data).fields | ({"read_snapshot_id": snapshot_id} if snapshot_id else {})
+    if app.settings.get("format") == "raw":
+        _print_body(app, path, parameters)
+        return
+    with reading(path.strip("/")), app.client() as client, _kv_path_hint(app, client, path, "get"):
         response = client.logical.read(path, parameters)
-    if response.data is None:
-        raise NotFound("no data exists at this path.")
+        if response.data is None and not (app.follows(Difference.OUTPUT) and response.request_id):
+            raise NotFound("no data exists at this path.")
     show_response(app, response, field)
+
+
+def _print_body(app: App, path: str, parameters: dict[str, Any]) -> None:
+    from holdfast.client.cli.vault.client import Request
+
+    app.vault_client().download(Request("read", path, parameters), sys.stdout.buffer.write)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -67,15 +82,16 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
     parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "put"):
         response = client.logical.write(path, parameters, ignore_unknown=True)
-    show_response(app, response, field, done="Written.")
+    show_response(app, response, field, done="Written.", vault=f"Success! Data written to: {path.strip('/')}")
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @_path
 @_data
+@click.option("-f", "--force", is_flag=True, help="Allow a patch without data.")
 @field_option
 @pass_app
-def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
+def patch(app: App, path: str, data: tuple[str, ...], field: str, *, force: bool) -> None:
     """Update part of the data at an API path.
 
     Requires the "patch" capability. Data arguments have the same syntax as in `holdfast kv put`.
@@ -84,19 +100,21 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     Example:
       holdfast patch secret/data/myapp/db @request.json
     """
-    if not data:
+    if not data and not force:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "patch"):
         response = client.logical.patch(path, parameters, ignore_unknown=True)
-    show_response(app, response, field, done="Changed.")
+    show_response(app, response, field, done="Changed.", vault=f"Success! Data written to: {path.strip('/')}")
 
 
 @click.command("list", cls=Command, context_settings=SETTINGS)
 @_path
 @_data
+@click.option("--detailed", is_flag=True, help="Also show the details that the path has for each key.")
+@_snapshot_id
 @pass_app
-def list_(app: App, path: str, data: tuple[str, ...]) -> None:
+def list_(app: App, path: str, data: tuple[str, ...], snapshot_id: str, *, detailed: bool) -> None:
     """List the keys under an API path.
 
     \b
@@ -104,12 +122,16 @@ def list_(app: App, path: str, data: tuple[str, ...]) -> None:
       holdfast list secret/metadata/myapp
       holdfast list secret/metadata/myapp limit=10 after=db
     """
-    parameters = app.data(data).fields
-    with app.client() as client, _kv_path_hint(app, client, path, "list"):
-        response = client.logical.list(path, parameters)
-    keys = (response.data or {}).get("keys")
-    if not isinstance(keys, list) or not keys:
-        raise NotFound("no keys exist under this path.")
+    parameters = app.data(data).fields | ({"read_snapshot_id": snapshot_id} if snapshot_id else {})
+    with reading(path.strip("/")), app.client() as client, _kv_path_hint(app, client, path, "list"):
+        if detailed or app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault.output import show_keys
+
+            show_keys(app, lambda: client.logical.list(path, parameters), path.strip("/"), detailed=detailed)
+            return
+        keys = (client.logical.list(path, parameters).data or {}).get("keys")
+        if not isinstance(keys, list) or not keys:
+            raise NotFound("no keys exist under this path.")
     names = sorted(str(key) for key in keys)
     app.show(names, lambda: table(["Keys"], [[name] for name in names]))
 
@@ -129,7 +151,9 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "delete"):
         response = client.logical.delete(path, parameters)
-    show_response(app, response, field, done="Deleted.")
+    show_response(
+        app, response, field, done="Deleted.", vault=f"Success! Data deleted (if it existed) at: {path.strip('/')}"
+    )
 
 
 @contextmanager
@@ -138,7 +162,7 @@ def _kv_path_hint(app: App, client: Client, path: str, command: str) -> Iterator
     try:
         yield
     except NotFound:
-        found = _find_kv_path(app, client, path)
+        found = None if app.follows(Difference.ERRORS) else _find_kv_path(app, client, path)
         if found is None or found.is_api_path:
             raise
         api_path = found.api_path(command).rstrip("/")
@@ -150,8 +174,8 @@ def _kv_path_hint(app: App, client: Client, path: str, command: str) -> Iterator
 def _find_kv_path(app: App, client: Client, path: str) -> KvPath | None:
     """Split a path at its mount. Return None unless that is a KV version 2 mount."""
     try:
-        with app.preparing(client) as reading:
-            mount = reading.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
+        with app.preparing(client) as reader:
+            mount = reader.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
     except HoldfastError:
         return None
     if mount.get("type") != "kv" or mount["options"].get("version") == "1":
@@ -159,8 +183,13 @@ def _find_kv_path(app: App, client: Client, path: str) -> KvPath | None:
     return KvPath(mount["path"], f"{path.strip('/')}/".removeprefix(mount["path"]))
 
 
-def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "") -> None:
-    """Print an engine's response. `done` is the message for a response without data."""
+def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "", vault: str = "") -> None:
+    """Print an engine's response. `done` is the message for a response without data, and `vault` is Vault's."""
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault.output import show_secret
+
+        show_secret(app, response, field, done=vault)
+        return
     if response.auth:  # a login
         show_auth(app, response, field)
         return

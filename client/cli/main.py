@@ -1,4 +1,4 @@
-"""The `holdfast` entry point. Exit codes: 0 success, 1 local error, 2 remote error."""
+"""The entry points `holdfast` and `holdfast-vault`. Exit codes: 0 success, 1 local error, 2 remote error."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 import click
 
 import holdfast
-from holdfast import installation
 from holdfast.client.cli.app import SETTINGS, App, Command, Group
-from holdfast.client.cli.argv import Vocabulary, normalize
+from holdfast.client.cli.argv import Vocabulary, move_accessor_switch, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
-from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, format_for_stderr, show_usage
-from holdfast.client.cli.output import Format
+from holdfast.client.cli.differences import VAULT_PROGRAM, VAULT_VERSION, Difference
+from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, show_usage
 from holdfast.client.system import process
 from holdfast.proto.errors import HoldfastError
 
@@ -85,6 +85,8 @@ def version() -> None:
     Example:
       holdfast version
     """
+    from holdfast import installation
+
     click.echo(f"Holdfast v{holdfast.__version__}")
     if wrong := installation.overlap():
         click.echo(f"Warning: {wrong}", err=True)
@@ -109,15 +111,41 @@ cli.params += [
 ]
 
 
+_VAULT_HELP = """Holdfast's command for scripts that were written for Vault.
+
+It reads VAULT_ADDR, VAULT_TOKEN, VAULT_CACERT and Vault's other variables.
+
+\b
+Examples:
+  holdfast status
+  holdfast kv get secret/myapp/db
+"""
+_NOT_IN_VAULT = ("completion", "context", "migrate")
+
+
+def _vault_root() -> Group:
+    """Return the root command of `holdfast-vault`."""
+    root = Group(name=VAULT_PROGRAM, help=_VAULT_HELP, context_settings=SETTINGS)
+    root.add_later({name: path for name, path in COMMANDS.items() if name not in _NOT_IN_VAULT})
+    text = f"Vault v{VAULT_VERSION}+holdfast.{holdfast.__version__}"
+    root.add_command(Command("version", callback=lambda: click.echo(text), help="Print the version."))
+    return click.version_option(text, "-v", "--version", message=text)(root)
+
+
 def run(arguments: Sequence[str], app: App) -> int:
     """Run one command line, printing any error to standard error.
 
     Return the exit code, or the negated number of the signal to terminate with.
     """
+    root = cli
+    if app.follows(Difference.COMMANDS):
+        root = _vault_root()
+    if app.follows(Difference.ACCESSOR_FLAG):
+        arguments = move_accessor_switch(arguments)
     try:
-        result = cli.main(
-            normalize(arguments, Vocabulary.of_line(cli, arguments)),
-            prog_name=PROGRAM,
+        result = root.main(
+            normalize(arguments, Vocabulary.of_line(root, arguments)),
+            prog_name=app.program,
             standalone_mode=False,
             obj=app,
         )
@@ -125,22 +153,15 @@ def run(arguments: Sequence[str], app: App) -> int:
         click.echo(error.format_message())
         return EXIT_LOCAL
     except click.ClickException as error:
-        click.echo(show_usage(error, _format(app)), err=True)
+        click.echo(show_usage(error, app.error_format), err=True)
         return EXIT_LOCAL
     except HoldfastError as error:
-        click.echo(format_for_stderr(error, _format(app)), err=True)
+        app.print_error(error)
         return exit_code(error)
     except (click.Abort, KeyboardInterrupt):
         click.echo("Interrupted.", err=True)
         return -signal.SIGINT
     return result if isinstance(result, int) else 0
-
-
-def _format(app: App) -> Format:
-    try:
-        return app.format
-    except HoldfastError:
-        return Format.TABLE
 
 
 def _handle_completion(app: App) -> bool:
@@ -154,10 +175,19 @@ def _handle_completion(app: App) -> bool:
 
 def main() -> None:
     """Run the `holdfast` console script."""
+    _run_and_exit(vault_name="")
+
+
+def main_as_vault() -> None:
+    """Run the `holdfast-vault` console script, which may be linked as `vault`."""
+    _run_and_exit(vault_name="vault" if Path(sys.argv[0]).stem == "vault" else VAULT_PROGRAM)
+
+
+def _run_and_exit(*, vault_name: str) -> None:
     gc.set_threshold(100_000)  # imports create many objects, none of them garbage
     process.prepare_streams()
     try:
-        app = App()
+        app = App(vault_name=vault_name)
         code = 0 if _handle_completion(app) else run(sys.argv[1:], app)
         sys.stdout.flush()
     except OSError as error:

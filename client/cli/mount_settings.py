@@ -7,7 +7,11 @@ from typing import Any, TypeVar
 
 import click
 
+from holdfast.client.cli.app import App
+from holdfast.client.cli.data import named_values
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.output import table
+from holdfast.client.local_errors import LocalError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -34,6 +38,41 @@ _SETTINGS = (
     ),
     click.option("--audit-non-hmac-request-keys", multiple=True, metavar="NAME", help=_NON_HMAC_HELP),
     click.option("--audit-non-hmac-response-keys", multiple=True, metavar="NAME", help=_NON_HMAC_HELP),
+    click.option(
+        "--passthrough-request-headers",
+        multiple=True,
+        metavar="NAME",
+        help="Request header that a binary plugin receives. Can be repeated.",
+    ),
+    click.option(
+        "--allowed-response-headers",
+        multiple=True,
+        metavar="NAME",
+        help="Response header that a binary plugin may set. Can be repeated.",
+    ),
+    click.option("--plugin-version", metavar="VERSION", help="Version of the binary plugin in the catalog."),
+    click.option(
+        "--trim-request-trailing-slashes/--no-trim-request-trailing-slashes",
+        default=None,
+        help="In Vault mode, accept KV writes to a path that ends in a slash.",
+    ),
+    # These are only stored.
+    click.option("--allowed-managed-keys", multiple=True, hidden=True),
+    click.option("--delegated-auth-accessors", multiple=True, hidden=True),
+    click.option("--force-no-cache", is_flag=True, default=None, hidden=True),
+    click.option("--identity-token-key", hidden=True),
+)
+
+_PLUGIN_OPTIONS = (
+    click.option("--options", multiple=True, metavar="NAME=VALUE", help="Plugin-specific option. Can be repeated."),
+    click.option("--version", default="", metavar="NUMBER", help="Shorthand for -options=version=NUMBER."),
+)
+
+_CREATION = (
+    click.option("--local", is_flag=True, help="Do not replicate the mount's data; each cluster keeps its own."),
+    click.option("--plugin-name", default="", hidden=True),  # the type, if TYPE is "plugin"
+    click.option("--seal-wrap", is_flag=True, hidden=True),
+    click.option("--external-entropy-access", is_flag=True, hidden=True),
 )
 
 token_type_option = click.option(
@@ -56,14 +95,10 @@ _LOCKOUT = (
     click.option("--user-lockout-disable/--no-user-lockout-disable", default=None, help="Never lock users out."),
 )
 
-local_option = click.option(
-    "--local", is_flag=True, help="Do not replicate the mount's data; each cluster keeps its own."
-)
-
 
 def mount_settings(command: F) -> F:
     """Add the flags for a mount's tunable settings."""
-    for option in reversed(_SETTINGS):
+    for option in reversed((*_PLUGIN_OPTIONS, *_SETTINGS)):
         command = option(command)
     return command
 
@@ -75,11 +110,60 @@ def lockout_settings(command: F) -> F:
     return command
 
 
-def given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
+def creation_settings(command: F) -> F:
+    """Add the flags for what is fixed when a mount is enabled."""
+    for option in reversed(_CREATION):
+        command = option(command)
+    return command
+
+
+def enabling_parameters(type_: str, flags: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parameters of the request that enables a mount."""
+    config = _given_settings(flags)
+    plugin_name = config.pop("plugin_name")
+    parameters = {"type": plugin_name if type_ == "plugin" and plugin_name else type_}
+    parameters["description"] = config.pop("description")
+    for name in ("local", "seal_wrap", "external_entropy_access", "options"):
+        if value := config.pop(name, None):
+            parameters[name] = value
+    return parameters | ({"config": config} if config else {})
+
+
+def tuning_parameters(app: App, flags: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parameters of the request that tunes a mount. Raises LocalError if there are none."""
+    parameters = _given_settings(flags)
+    if not parameters and not app.follows(Difference.NOTHING_TO_DO):
+        raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
+    return parameters
+
+
+def move_mount(app: App, kind: str, source: str, destination: str) -> None:
+    """Move a mount, and print the result. kind: Vault's words for the mount."""
+    migration = app.write("sys/remount", {"from": source, "to": destination}).get("migration_id")
+    text = f"{kind} {source.strip('/')}/ to {destination.strip('/')}/, with migration ID {migration}"
+    app.print_message(
+        f"Moved to {destination.strip('/')}/.", vault=f"Started moving {text}\nSuccess! Finished moving {text}"
+    )
+
+
+def show_mounts(app: App, command: str, mounts: Mapping[str, Any], *, detailed: bool) -> None:
+    """Print the output of `secrets list` or `auth list`."""
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import listings
+
+        listings.show_mounts(app, command, mounts, detailed=detailed)
+    else:
+        app.show(mounts, lambda: mount_table(mounts, detailed=detailed))
+
+
+def _given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
     """Return the request parameters for the flags that were set."""
-    settings: dict[str, Any] = {}
+    options = named_values(flags["options"], "options as name=value", field="-options")
+    if flags["version"]:
+        options["version"] = flags["version"]
+    settings: dict[str, Any] = {"options": options} if options else {}
     for name, value in flags.items():
-        if value in (None, ()):
+        if value in (None, ()) or name in ("options", "version"):
             continue
         if name.startswith("user_lockout_"):
             settings.setdefault("user_lockout_config", {})[name.removeprefix("user_")] = value

@@ -6,11 +6,25 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, InputReader, ignored_yes_option, pass_app, yes_option
+from holdfast.client.cli.app import (
+    SETTINGS,
+    App,
+    Command,
+    Group,
+    InputReader,
+    field_option,
+    ignored_yes_option,
+    pass_app,
+    yes_option,
+)
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.output import pairs, table
+from holdfast.client.cli.vault.output import show_keys
 from holdfast.client.local_errors import LocalError
+from holdfast.client.results import LogicalResponse
 
 _BASE = "sys/namespaces"
 
@@ -36,8 +50,9 @@ def namespace() -> None:
 @namespace.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.namespaces)
 @_metadata_option
+@field_option
 @pass_app
-def create(app: App, path: str, custom_metadata: tuple[str, ...]) -> None:
+def create(app: App, path: str, custom_metadata: tuple[str, ...], field: str) -> None:
     """Create a namespace.
 
     It starts with no mounts, policies or tokens.
@@ -48,7 +63,8 @@ def create(app: App, path: str, custom_metadata: tuple[str, ...]) -> None:
       holdfast namespace create -custom-metadata=owner=web team/web
     """
     metadata = _parse_metadata(custom_metadata)
-    _show(app, app.write(_path(path), {"custom_metadata": metadata} if metadata else None))
+    with app.client() as client:
+        _show(app, client.logical.write(_path(path), {"custom_metadata": metadata} if metadata else None), field)
 
 
 @namespace.command("list", cls=Command, context_settings=SETTINGS)
@@ -64,7 +80,11 @@ def list_(app: App, recursive: bool, detailed: bool) -> None:  # noqa: FBT001
       holdfast namespace list -namespace=team -recursive
     """
     with app.client() as client:
-        data: dict[str, Any] = client.logical.list(_BASE, {"recursive": True} if recursive else None).data or {}
+        parameters = {"recursive": True} if recursive else None
+        if app.follows(Difference.OUTPUT):
+            show_keys(app, lambda: client.logical.list(_BASE, parameters), _BASE, detailed=detailed)
+            return
+        data: dict[str, Any] = client.logical.list(_BASE, parameters).data or {}
     if not detailed:
         app.show(data["keys"], lambda: "\n".join(["Keys", "----", *data["keys"]]))
         return
@@ -82,7 +102,8 @@ def lookup(app: App, path: str) -> None:
     Example:
       holdfast namespace lookup team
     """
-    _show(app, app.read(_path(path)))
+    with app.client() as client:
+        _show(app, client.logical.read(_path(path)))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -91,8 +112,11 @@ def lookup(app: App, path: str) -> None:
 @click.option(
     "--remove-custom-metadata", multiple=True, metavar="KEY", help="Custom metadata key to remove. Can be repeated."
 )
+@field_option
 @pass_app
-def patch(app: App, path: str, custom_metadata: tuple[str, ...], remove_custom_metadata: tuple[str, ...]) -> None:
+def patch(
+    app: App, path: str, field: str, custom_metadata: tuple[str, ...], remove_custom_metadata: tuple[str, ...]
+) -> None:
     """Update some keys of a namespace's custom metadata.
 
     \b
@@ -103,7 +127,7 @@ def patch(app: App, path: str, custom_metadata: tuple[str, ...], remove_custom_m
     if not changes:
         raise LocalError("specify a change with -custom-metadata or -remove-custom-metadata.", field="-custom-metadata")
     with app.client() as client:
-        _show(app, client.logical.patch(_path(path), {"custom_metadata": changes}).data)
+        _show(app, client.logical.patch(_path(path), {"custom_metadata": changes}), field)
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -121,7 +145,7 @@ def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     """
     app.confirm(f"This permanently destroys everything in the namespace {path.strip('/')}/.", yes=yes)
     app.delete(_path(path))
-    app.print_message("Deleted.")
+    app.print_message("Deleted.", vault=f"Success! Namespace deleted at: {path.strip('/')}/")
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -138,8 +162,8 @@ def lock(app: App, path: str) -> None:
       holdfast namespace lock team
       holdfast namespace lock -namespace=team -yes
     """
-    data = app.write(_lock_path("lock", path))
-    app.show(data, lambda: pairs(data))
+    with app.client() as client:
+        _show(app, client.logical.write(_lock_path("lock", path)))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -179,6 +203,9 @@ def _parse_metadata(pairs_: tuple[str, ...]) -> dict[str, str]:
     return named_values(pairs_, "-custom-metadata=key=value", field="-custom-metadata")
 
 
-def _show(app: App, known: dict[str, Any] | None) -> None:
-    shown = known or {}
-    app.show(shown, lambda: pairs(shown))
+def _show(app: App, response: LogicalResponse, field: str = "") -> None:
+    data = response.data or {}
+    if field or app.follows(Difference.OUTPUT):
+        show_response(app, response, field)
+    else:
+        app.show(data, lambda: pairs(data))

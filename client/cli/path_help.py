@@ -6,6 +6,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
 
 
 @click.command("path-help", cls=Command, context_settings=SETTINGS)
@@ -20,5 +21,8 @@ def path_help(app: App, path: str) -> None:
       holdfast path-help secret/data/myapp/db
       holdfast path-help sys/mounts/secret
     """
-    data = app.read(f"sys/internal/help/{path.strip('/')}")
+    if app.follows(Difference.REQUESTS):
+        data = app.vault_client(wrap_ttl_s=0).read(path, {"help": 1}).body
+    else:
+        data = app.read(f"sys/internal/help/{path.strip('/')}")
     app.show(data, lambda: str(data["help"]))

@@ -8,7 +8,9 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.output import pairs, table
+from holdfast.client.cli.vault import listings, output
 
 _BINARY_KINDS = ("secret", "auth", "database")
 _KINDS = (*_BINARY_KINDS, "audit")
@@ -40,6 +42,9 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
       holdfast plugin list
       holdfast plugin list -detailed secret
     """
+    if app.follows(Difference.OUTPUT):
+        listings.show_plugins(app, app.read("sys/plugins/catalog"), kind, detailed=detailed)
+        return
     catalog: list[Mapping[str, Any]] = app.read("sys/plugins/catalog")["detailed"]
     selected = [entry for entry in catalog if kind in (None, entry["type"])]
     headings = ["Name", "Type", "Version", *(["Builtin", "Origin"] if detailed else [])]
@@ -72,6 +77,8 @@ def info(app: App, kind: str, name: str, version: str, field: str) -> None:
         details = client.logical.read(f"sys/plugins/catalog/{kind}/{name}", _selecting(version)).data or {}
     if field:
         app.show_field(details, field)
+    elif app.follows(Difference.OUTPUT):
+        output.show_data(app, details)
     else:
         app.show(details, lambda: pairs(details))
 
@@ -97,7 +104,7 @@ def register(
     arguments = [argument for group in args for argument in group.split(",")]
     entry = {"sha256": sha256, "command": command or name, "args": arguments, "env": list(env), "version": version}
     app.write(f"sys/plugins/catalog/{kind}/{name}", entry)
-    app.print_message(f"Registered the plug-in {name}.")
+    app.print_message(f"Registered the plug-in {name}.", vault=f"Success! Registered plugin: {name}")
 
 
 @plugin.command(cls=Command, context_settings=SETTINGS)
@@ -113,7 +120,9 @@ def deregister(app: App, kind: str, name: str, version: str) -> None:
       holdfast plugin deregister -version=v1.2.3 secret azure
     """
     app.delete(f"sys/plugins/catalog/{kind}/{name}", _selecting(version))
-    app.print_message(f"Deregistered the plug-in {name}, if it was registered.")
+    app.print_message(
+        f"Deregistered the plug-in {name}, if it was registered.", vault=f"Success! Deregistered {kind} plugin: {name}"
+    )
 
 
 @plugin.command(cls=Command, context_settings=SETTINGS)
@@ -137,7 +146,15 @@ def reload(app: App, name: str, kind: str | None, mounts: tuple[str, ...], scope
         result = app.write(f"sys/plugins/reload/{kind or 'unknown'}/{name}", data)
     else:
         result = app.write("sys/plugins/reload/backend", {**data, "mounts": ",".join(mounts)})
-    app.show(result, lambda: pairs(result))
+    if app.follows(Difference.OUTPUT):
+        reloaded = f"plugin: {name}" if name else f"mounts: [{' '.join(mounts)}]"
+        click.echo(
+            f"Success! Reloading {reloaded}, reload_id: {result.get('reload_id')}"
+            if scope
+            else f"Success! Reloaded {reloaded}"
+        )
+    else:
+        app.show(result, lambda: pairs(result))
 
 
 def _selecting(version: str) -> dict[str, str] | None:

@@ -13,11 +13,12 @@ from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_o
 from holdfast.client.cli.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
-from holdfast.client.cli.errors import EXIT_REMOTE
+from holdfast.client.cli.errors import EXIT_REMOTE, NoValue
 from holdfast.client.cli.output import table
 from holdfast.client.cli.policy_format import NotHcl, format_policy
 from holdfast.client.cli.text import without_mark
 from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import NotFound
 
 
 @click.group("policy", cls=Group, context_settings=SETTINGS)
@@ -56,7 +57,10 @@ def read(app: App, name: str) -> None:
     Example:
       holdfast policy read default
     """
-    data = app.read(f"sys/policies/acl/{name.lower()}")
+    try:
+        data = app.read(f"sys/policies/acl/{name.lower()}")
+    except NotFound as error:
+        raise NoValue(error.message, path=name.lower(), phrase="No policy named:") from None
     app.show(data, lambda: str(data["policy"]).rstrip("\n"))
 
 
@@ -76,7 +80,10 @@ def write(app: App, name: str, file: str) -> None:
     """
     text = _read(file)
     app.write(f"sys/policies/acl/{name.lower()}", {"policy": text})
-    app.print_message(f"The policy {name.lower()} is written and takes effect immediately.")
+    app.print_message(
+        f"The policy {name.lower()} is written and takes effect immediately.",
+        vault=f"Success! Uploaded policy: {name.lower()}",
+    )
 
 
 @policy.command(cls=Command, context_settings=SETTINGS)
@@ -101,13 +108,13 @@ def fmt(app: App, file: str) -> None:
     if file == "-":
         click.echo(formatted, nl=False)
     elif formatted == text:
-        app.print_message(f"{file} is already formatted.")
+        app.print_message(f"{file} is already formatted.", vault=f"Success! Formatted policy: {file}")
     else:
         try:
             _replace(Path(file), formatted)
         except OSError as error:
             raise LocalError(f"cannot write {file}: {error.strerror}.", field="file") from None
-        app.print_message(f"Formatted {file}.")
+        app.print_message(f"Formatted {file}.", vault=f"Success! Formatted policy: {file}")
 
 
 @policy.command(cls=Command, context_settings=SETTINGS)
@@ -124,7 +131,7 @@ def delete(app: App, name: str) -> None:
       holdfast policy delete web-app
     """
     app.delete(f"sys/policies/acl/{name.lower()}")
-    app.print_message("Deleted.")
+    app.print_message("Deleted.", vault=f"Success! Deleted policy: {name.lower()}")
 
 
 @policy.command("why-denied", cls=Command, context_settings=SETTINGS)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.local_errors import LocalError
 
 
@@ -30,6 +31,6 @@ def token(app: App) -> None:
       HOLDFAST_TOKEN=$(holdfast print token) ./deploy
     """
     current = app.config().token
-    if not current:
+    if not current and not app.follows(Difference.NOTHING_TO_DO):
         raise LocalError("no token is set. Run `holdfast login`, or set HOLDFAST_TOKEN.", field="token")
     click.echo(current)

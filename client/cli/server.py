@@ -12,7 +12,8 @@ from typing import Any, NoReturn
 import click
 
 from holdfast import installation
-from holdfast.client.cli.app import SETTINGS, Command
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
 
@@ -52,7 +53,8 @@ from holdfast.client.system import require_unix
 @click.option(
     "--dev-tls-san", multiple=True, metavar="HOST", help="With -dev: another name for the certificate. May be repeated."
 )
-def server(port: int | None, **flags: Any) -> None:
+@pass_app
+def server(app: App, /, port: int | None, **flags: Any) -> None:
     """Run a node in the foreground.
 
     \b
@@ -65,6 +67,8 @@ def server(port: int | None, **flags: Any) -> None:
         raise LocalError("specify either -dev for a development node or -config=FILE for a production node.")
     if port is not None and not flags["dev_listen_address"]:
         flags["dev_listen_address"] = f"127.0.0.1:{port}"
+    if not flags["config"] and app.follows(Difference.DEV_SERVER):
+        flags["dev_vault_mode"] = True
     arguments = ["server"]
     for name, values in flags.items():
         option = f"--{name.replace('_', '-')}"

@@ -122,7 +122,7 @@ def ssh(
         "valid_principals": valid_principals or find_user(arguments) or _local_user(),
         "cert_type": "user",
     }
-    host_mount = host_key_mount_point or lookup(app.environment, "SSH_HOST_KEY_MOUNT_POINT")
+    host_mount = host_key_mount_point or lookup(app.variables, "SSH_HOST_KEY_MOUNT_POINT")
     with app.client() as client:
         signed = _sign(client, f"{mount}/sign/{role}", request)
         if no_exec:
@@ -131,18 +131,18 @@ def ssh(
         certificate = _require_field(signed, "signed_key")
         host_ca = host_mount and _require_field(client.logical.read(f"{host_mount.strip('/')}/config/ca"), "public_key")
     settings = {
-        "StrictHostKeyChecking": strict_host_key_checking or lookup(app.environment, "SSH_STRICT_HOST_KEY_CHECKING"),
-        "UserKnownHostsFile": user_known_hosts_file or lookup(app.environment, "SSH_USER_KNOWN_HOSTS_FILE"),
+        "StrictHostKeyChecking": strict_host_key_checking or lookup(app.variables, "SSH_STRICT_HOST_KEY_CHECKING"),
+        "UserKnownHostsFile": user_known_hosts_file or lookup(app.variables, "SSH_USER_KNOWN_HOSTS_FILE"),
         "BatchMode": "yes" if app.settings.get("non_interactive") else "",
     }
     with tempfile.TemporaryDirectory(prefix="holdfast-ssh-") as directory:
         settings["CertificateFile"] = _write_for_ssh(Path(directory, "key-cert.pub"), certificate)
         if host_ca:
-            hosts = host_key_hostnames or lookup(app.environment, "SSH_HOST_KEY_HOSTNAMES") or "*"
+            hosts = host_key_hostnames or lookup(app.variables, "SSH_HOST_KEY_HOSTNAMES") or "*"
             known_hosts = f"@cert-authority {hosts} {host_ca}"
             settings["UserKnownHostsFile"] = _write_for_ssh(Path(directory, "known_hosts"), known_hosts)
             settings["StrictHostKeyChecking"] = "yes"
-        program = ssh_executable or lookup(app.environment, "SSH_EXECUTABLE") or programs.find_installed("ssh")
+        program = ssh_executable or lookup(app.variables, "SSH_EXECUTABLE") or programs.find_installed("ssh")
         if not program:
             raise LocalError("ssh is not installed. Install OpenSSH's client, or add -ssh-executable.")
         options = [word for name, value in settings.items() if value for word in ("-o", f"{name}={value}")]

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.errors import EXIT_LOCAL, format_for_stderr
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import EXIT_LOCAL
 from holdfast.client.cli.operator.seal_provider import health_facts, health_text
 from holdfast.client.cli.output import pairs, timestamp
 from holdfast.client.durations import format_duration
@@ -20,6 +21,16 @@ if TYPE_CHECKING:
     from holdfast.client.operator_results import SealStatus, ServiceStatus
 
 EXIT_SEALED = 2
+
+LEADER_FIELDS = (
+    "is_self",
+    "active_time",
+    "leader_address",
+    "leader_cluster_address",
+    "raft_committed_index",
+    "raft_applied_index",
+)
+"""The fields of sys/leader that Vault's `status` prints."""
 
 _SERVICE_TIMEOUT_S = 3.0
 
@@ -44,11 +55,13 @@ def status(app: App, *, ready: bool) -> None:
       holdfast status -address=10.0.0.2:8200 -format=json
     """
     context = click.get_current_context()
+    if app.follows(Difference.OUTPUT):
+        context.exit(_show_as_vault(app, ready=ready))
     try:
         with app.client(max_retries=0) as client:
             seal_status = client.sys.seal_status()
     except HoldfastError as error:
-        click.echo(format_for_stderr(error, app.format), err=True)
+        app.print_error(error)
         context.exit(EXIT_LOCAL)
     service = _read_service(app, seal_status)
     if service is not None and not seal_status.reason:  # add what only the leader knows
@@ -56,10 +69,54 @@ def status(app: App, *, ready: bool) -> None:
         seal_status = replace(seal_status, reason=service.reason, next_step=next_step)
     if service is not None and service.differing_settings:  # these name the members
         seal_status = replace(seal_status, differing_settings=service.differing_settings)
-    facts = status_facts(seal_status) | _service_facts(service)
-    app.show(facts, lambda: status_text(seal_status, _service_rows(seal_status, service)))
+    leader = _read_leader(app, seal_status)
+    facts = status_facts(seal_status) | _service_facts(service) | leader
+    app.show(
+        facts, lambda: status_text(seal_status, _leader_rows(seal_status, leader) | _service_rows(seal_status, service))
+    )
     if seal_status.sealed or (ready and (seal_status.ready is False or not seal_status.leader_id)):
         context.exit(EXIT_SEALED)
+
+
+def _show_as_vault(app: App, *, ready: bool) -> int:
+    """Print the status, and return the exit code."""
+    from holdfast.client.cli.vault import node
+
+    try:
+        facts = node.read_seal_status(app)
+        node.show_status(app, facts)
+    except HoldfastError as error:
+        app.print_error(error)
+        return EXIT_LOCAL
+    return (
+        EXIT_SEALED if facts["sealed"] or (ready and (facts.get("ready") is False or not facts.get("leader_id"))) else 0
+    )
+
+
+def _read_leader(app: App, status: SealStatus) -> dict[str, Any]:
+    """Return Vault's fields about the leader. Those that need a second request are omitted if it fails."""
+    facts = {"storage_type": "raft", "ha_enabled": True, "is_self": status.role == "leader" and not status.sealed}
+    if status.sealed:
+        return facts
+    try:
+        config = app.config()
+        only_this_node = {"addresses": config.url(config.targets[0])} if len(config.targets) > 1 else {}
+        with app.client(
+            max_retries=0, namespace="", wrap_ttl_s=0, timeout_s=_SERVICE_TIMEOUT_S, **only_this_node
+        ) as client:
+            leader = client.logical.read("sys/leader").data or {}
+    except HoldfastError:
+        return facts
+    return facts | {name: leader[name] for name in LEADER_FIELDS if name in leader}
+
+
+def _leader_rows(status: SealStatus, leader: Mapping[str, Any]) -> dict[str, object]:
+    if status.sealed:
+        return {"HA Enabled": True}
+    rows: dict[str, object] = {"HA Enabled": True, "HA Mode": "active" if leader["is_self"] else "standby"}
+    if not leader["is_self"] and leader.get("leader_address"):
+        rows["Active Node Address"] = leader["leader_address"]
+    return rows
 
 
 def _read_service(app: App, status: SealStatus) -> ServiceStatus | None:

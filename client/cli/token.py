@@ -12,11 +12,16 @@ from holdfast.client.cli.audit_search import period_options, query_cluster, warn
 from holdfast.client.cli.auth_output import show_auth
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.output import pairs
 from holdfast.client.cli.responses import envelope
 from holdfast.client.cli.text import input_line
 from holdfast.client.config import checked_token
+from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
+
+_REVOKED = "Success! Revoked token (if it existed)"
 
 _token = click.argument("named", metavar="[TOKEN|-]", required=False)  # "token" is taken by the global flag
 _accessor = click.option("--accessor", default="", metavar="ACCESSOR", help="Identify the token by its accessor.")
@@ -76,6 +81,9 @@ def token() -> None:
     help="Token type. Batch tokens are not stored and cannot be renewed.",
 )
 @click.option("--renewable/--no-renewable", default=True, help="Whether the token can be renewed.")
+@click.option(
+    "--entity-alias", default="", metavar="NAME", help="With -role: the entity alias to create the token for."
+)
 @click.option("--id", "chosen", default="", metavar="TOKEN", help="Use this value as the token. Requires a root token.")
 @field_option
 @pass_app
@@ -97,22 +105,36 @@ def create(
         "num_uses": arguments["use_limit"],
         "display_name": arguments["display_name"],
         "id": arguments["chosen"],
+        "entity_alias": arguments["entity_alias"],
         "meta": named_values(metadata, "metadata as name=value", field="-metadata"),
         "no_default_policy": arguments["no_default_policy"] or None,
         "type": arguments["type"],
         "renewable": None if arguments["renewable"] else False,
     }
-    if role and arguments["orphan"]:
+    is_vault = app.follows(Difference.TOKEN_CREATION)
+    path = f"{_CREATE}/{role}" if role else _CREATE
+    if arguments["orphan"] and (role or is_vault):
         parameters["no_parent"] = True
-    path = f"auth/token/create/{role}" if role else ("auth/token/create-orphan" if arguments["orphan"] else _CREATE)
+    elif arguments["orphan"]:
+        path = f"{_CREATE}-orphan"
+    chosen = {name: value for name, value in parameters.items() if value or value is False}
+    if is_vault:
+        chosen = _VAULT_DEFAULTS | {"renewable": arguments["type"] != "batch"} | chosen
     with app.client() as client:
-        response = client.logical.write(
-            path, {name: value for name, value in parameters.items() if value or value is False}
-        )
+        response = client.logical.write(path, chosen)
     show_auth(app, response, field)
 
 
 _CREATE = "auth/token/create"
+_VAULT_DEFAULTS = {
+    "ttl": "0s",
+    "explicit_max_ttl": "0s",
+    "period": "0s",
+    "display_name": "",
+    "num_uses": 0,
+    "type": "service",
+    "entity_alias": "",
+}
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
@@ -140,7 +162,9 @@ def lookup(app: App, named: str | None, accessor: str, ask: bool, field: str) ->
         else:
             response = client.logical.read("auth/token/lookup-self")
     data = response.data or {}
-    if field:
+    if app.follows(Difference.OUTPUT):
+        show_response(app, response, field)
+    elif field:
         app.show_field(data, field)
     else:
         # Fields appear under `.data`, as in Vault, and at the top level, as in earlier releases.
@@ -151,9 +175,12 @@ def lookup(app: App, named: str | None, accessor: str, ask: bool, field: str) ->
 @_token
 @_accessor
 @click.option("-i", "--increment", default="", metavar="DURATION", help="Requested TTL, counted from now.")
+@click.option("--fail-if-not-fulfilled", is_flag=True, help="Exit with 1 if the new TTL is less than -increment.")
 @field_option
 @pass_app
-def renew(app: App, named: str | None, accessor: str, increment: str, field: str) -> None:
+def renew(
+    app: App, named: str | None, accessor: str, increment: str, field: str, *, fail_if_not_fulfilled: bool
+) -> None:
     """Renew a token.
 
     The default is the current token. `-` reads the token from standard input.
@@ -163,7 +190,8 @@ def renew(app: App, named: str | None, accessor: str, increment: str, field: str
       holdfast token renew
       holdfast token renew -accessor=ACCESSOR -increment=24h
     """
-    parameters = {"increment": increment} if increment else {}
+    parameters = {"increment": increment or 0} if increment or app.follows(Difference.REQUESTS) else {}
+    required_s = parse_duration(increment or "0", field="-increment").total_seconds() if fail_if_not_fulfilled else 0
     other = _target_token(app, named, accessor)
     with app.client() as client:
         if accessor:
@@ -172,6 +200,8 @@ def renew(app: App, named: str | None, accessor: str, increment: str, field: str
             response = client.logical.write("auth/token/renew", parameters | {"token": other})
         else:
             response = client.logical.write("auth/token/renew-self", parameters)
+    if required_s and (response.auth or {})["lease_duration"] < required_s:
+        raise LocalError("the token was renewed, but its maximum TTL allows less than -increment.", field="-increment")
     show_auth(app, response, field)
 
 
@@ -182,9 +212,10 @@ def renew(app: App, named: str | None, accessor: str, increment: str, field: str
 @click.option("--ask", is_flag=True, help="Prompt for the token to revoke, without echo.")
 @click.option(
     "--mode",
-    type=click.Choice(["tree", "orphan"]),
+    type=click.Choice(["tree", "orphan", "path"]),
     default="tree",
-    help="Whether child tokens are revoked too (tree) or kept (orphan).",
+    help="Whether child tokens are revoked too (tree) or kept (orphan). With path, the argument is a login path,"
+    " and all its tokens are revoked.",
 )
 @ignored_yes_option
 @pass_app
@@ -210,6 +241,12 @@ def revoke(
         raise LocalError("specify exactly one of TOKEN, -accessor=ACCESSOR, -self and -ask.", field="-accessor")
     if mode == "orphan" and not (ask or named):
         raise LocalError("-mode=orphan requires the token itself. Pass TOKEN, or add -ask.", field="-mode")
+    if mode == "path" and not named:
+        raise LocalError("-mode=path requires a path, such as auth/userpass/login/amy.", field="-mode")
+    if mode == "path":
+        app.write(f"sys/leases/revoke-prefix/{named}")
+        app.print_message("Revoked.", vault=_REVOKED)
+        return
     other = _target_token(app, named, accessor, ask=ask)
     with app.client() as client:
         if itself:
@@ -219,7 +256,7 @@ def revoke(
         else:
             path = "auth/token/revoke-orphan" if mode == "orphan" else "auth/token/revoke"
             client.logical.write(path, {"token": other})
-    app.print_message("Revoked.")
+    app.print_message("Revoked.", vault=_REVOKED)
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
@@ -240,13 +277,14 @@ def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
     if len(tokens) > 1:
         raise LocalError("expected one path, optionally preceded by a token.", field="path")
     other = _target_token(app, tokens[0] if tokens else None, accessor)
+    paths: dict[str, Any] = {"path": path} if app.follows(Difference.REQUESTS) else {"paths": [path]}
     with app.client() as client:
         if accessor:
-            response = client.logical.write("sys/capabilities-accessor", {"paths": [path], "accessor": accessor})
+            response = client.logical.write("sys/capabilities-accessor", {**paths, "accessor": accessor})
         elif other:
-            response = client.logical.write("sys/capabilities", {"paths": [path], "token": other})
+            response = client.logical.write("sys/capabilities", {**paths, "token": other})
         else:
-            response = client.logical.write("sys/capabilities-self", {"paths": [path]})
+            response = client.logical.write("sys/capabilities-self", paths)
     granted = (response.data or {})["capabilities"]
     app.show(granted, lambda: ", ".join(granted))
 

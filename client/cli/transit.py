@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def _import_key(app: App, path: str, operation: str, key: str, data: tuple[str, 
     with app.client() as client:
         wrapped = _wrap_key(client, mount, secret)
         client.logical.write(f"{mount}/keys/{name}/{operation}", {**parameters, "ciphertext": wrapped})
-    app.show({}, lambda: "Imported.")
+    app.show({}, lambda: "Success!" if app.follows(Difference.OUTPUT) else "Imported.")
 
 
 def _wrap_key(client: Client, mount: str, secret: bytes) -> str:

@@ -30,4 +30,4 @@ def unwrap(app: App, named: str | None, field: str) -> None:
     alone = not wrapping_token or not current_token or wrapping_token == current_token
     with app.client(wrap_ttl_s=0, **({"token": wrapping_token} if wrapping_token and alone else {})) as client:
         response = client.logical.write("sys/wrapping/unwrap", None if alone else {"token": wrapping_token})
-    show_response(app, response, field)
+    show_response(app, response, field, vault="Successfully unwrapped. There was no data in the wrapped token.")

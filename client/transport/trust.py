@@ -5,9 +5,8 @@ from __future__ import annotations
 import os
 import ssl
 import sys
+from importlib.util import find_spec
 from pathlib import Path
-
-import grpc
 
 from holdfast.client.config import find_certificates
 
@@ -26,7 +25,9 @@ def default_roots() -> list[str]:
     """Return PEM certificates. A file in gRPC's own variable restricts the trust to its CAs."""
     if configured := _read(os.environ.get(GRPC_ROOTS_VARIABLE, "")):
         return configured
-    bundled = _read(str(Path(grpc.__file__).parent / "_cython/_credentials/roots.pem"))
+    package = find_spec("grpc")  # `holdfast-vault` does not import it
+    assert package is not None
+    bundled = _read(str(Path(package.origin or "").parent / "_cython/_credentials/roots.pem"))
     return list(dict.fromkeys([*bundled, *_system_roots()]))
 
 

@@ -11,6 +11,8 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import FORMATS, format_file
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import reading
 from holdfast.client.cli.kv.metadata import metadata
 from holdfast.client.cli.kv.paths import (
     SecretLocation,
@@ -122,6 +124,11 @@ def put(
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     fields = app.data(data, input_format).fields
     with connect(app, mount, path, versioned=cas is not None) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.put(app, client, location, fields, cas, field)
+            return
         if not location.versioned:
             put_plain(app, client, location, fields)
             return
@@ -170,6 +177,11 @@ def patch(
     if not fields:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     with connect(app, mount, path, versioned=True) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.patch(app, client, location, fields, cas=cas, method=method, field=field)
+            return
         written = patch_secret(app, client, location, fields, cas=cas, method=method)
     _show_version(app, written, field)
 
@@ -199,7 +211,15 @@ def get(app: App, path: str, version: int, export: str | None, mount: str, field
     """
     if export and field:
         raise LocalError("-export prints the whole secret. Omit either -export or -field.", field="export")
-    with connect(app, mount, path, versioned=bool(version)) as (client, location):
+    with connect(app, mount, path, versioned=bool(version)) as (client, location), reading(location.api_path("data")):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            if export:
+                _export(app, vault_kv.read_data(client, location, version), export)
+            else:
+                vault_kv.get(app, client, location, version, field)
+            return
         if not location.versioned:
             if export:
                 _export(app, client.logical.read(location.path).data or {}, export)
@@ -262,7 +282,12 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
       holdfast kv list -mount=secret
       holdfast kv list -recursive -format=json secret/myapp
     """
-    with connect(app, mount, path, whole_mount=True) as (client, location):
+    with connect(app, mount, path, whole_mount=True) as (client, location), reading(location.api_path("metadata")):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.list_(app, client, location, recursive=recursive, filtered=filtered)
+            return
         if location.versioned:
             names = client.kv.list(location.name, recursive=recursive, filtered=filtered, mount=location.mount)
         else:
@@ -291,6 +316,11 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> 
     """
     chosen = _merge_versions(versions)
     with connect(app, mount, path, versioned=bool(chosen)) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.delete(app, client, location, chosen)
+            return
         if not location.versioned:
             delete_plain(app, client, location)
             return
@@ -316,6 +346,11 @@ def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -
     """
     chosen = _require_versions(versions)
     with connect(app, mount, path, versioned=True) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.write(app, client, location, "undelete", {"versions": chosen})
+            return
         client.kv.undelete(location.name, chosen, mount=location.mount)
     warn_of_api_path(app, location)
     app.print_message(f"Undeleted {_format_versions(chosen)}.")
@@ -338,6 +373,11 @@ def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, ye
     chosen = _require_versions(versions)
     app.confirm(f"This permanently destroys {_format_versions(chosen)}.", yes=yes)
     with connect(app, mount, path, versioned=True) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.write(app, client, location, "destroy", {"versions": chosen})
+            return
         client.kv.destroy(location.name, chosen, mount=location.mount)
     warn_of_api_path(app, location)
     app.print_message(f"Destroyed {_format_versions(chosen)}.")
@@ -356,12 +396,17 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
     Example:
       holdfast kv rollback -version=2 secret/myapp/db
     """
-    with connect(app, mount, path, versioned=True) as (client, location), app.preparing(client) as reading:
+    with connect(app, mount, path, versioned=True) as (client, location), app.preparing(client) as reader:
         if app.shows_policy:
             show_rewrite_policy(location, "metadata", "data")
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.rollback(app, client, reader, location, version)
+            return
         name, where = location.name, location.mount
-        current = reading.kv.get_metadata(name, mount=where).current_version
-        earlier = reading.kv.get(name, version=version, mount=where)
+        current = reader.kv.get_metadata(name, mount=where).current_version
+        earlier = reader.kv.get(name, version=version, mount=where)
         if earlier.data is None:
             gone = "destroyed" if earlier.destroyed else "deleted"
             raise FailedPrecondition(f"cannot roll back: version {version} is {gone}.")
@@ -438,4 +483,4 @@ def enable_versioning(app: App, mount_path: str) -> None:
     """
     mount = mount_path.strip("/")
     app.write(f"sys/mounts/{mount}/tune", {"options": {"version": "2"}})
-    app.print_message(f"Enabled versioning at {mount}/.")
+    app.print_message(f"Enabled versioning at {mount}/.", vault=f"Success! Tuned the secrets engine at: {mount}/")

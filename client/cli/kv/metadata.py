@@ -10,6 +10,8 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import reading
 from holdfast.client.cli.kv.paths import SecretLocation, connect, mount_and_path, warn_of_api_path
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
@@ -46,7 +48,12 @@ def get(app: App, path: str, mount: str, field: str) -> None:
     Example:
       holdfast kv metadata get secret/myapp/db
     """
-    with connect(app, mount, path, versioned=True) as (client, location):
+    with connect(app, mount, path, versioned=True) as (client, location), reading(location.api_path("metadata")):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            vault_kv.get_metadata(app, client, location, field)
+            return
         stored = client.kv.get_metadata(location.name, mount=location.mount)
     facts = _facts(stored)
     if field:
@@ -92,6 +99,14 @@ def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **
     mount_and_path(mount, path)
     custom, settings = _custom(custom_metadata), _parse_settings(options)
     with connect(app, mount, path, versioned=True) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault import kv as vault_kv
+
+            chosen = {**options, "custom_metadata": custom or None}
+            vault_kv.write(
+                app, client, location, "metadata", {name: value for name, value in chosen.items() if value is not None}
+            )
+            return
         client.kv.put_metadata(location.name, custom_metadata=custom or None, mount=location.mount, **settings)
     warn_of_api_path(app, location)
     app.print_message("Metadata written.")
@@ -130,7 +145,7 @@ def patch(
     changes = {name: value for name, value in options.items() if value is not None}
     if custom := {**_custom(custom_metadata), **dict.fromkeys(remove_custom_metadata)}:
         changes["custom_metadata"] = custom
-    if not changes:
+    if not changes and not app.follows(Difference.NOTHING_TO_DO):
         raise LocalError(
             "specify a change, such as -custom-metadata=key=value or -max-versions=N.", field="custom_metadata"
         )
@@ -139,8 +154,10 @@ def patch(
         try:
             client.logical.patch(f"{location.mount}/metadata/{location.name}", changes)
         except (PermissionDenied, Unimplemented) as denial:
+            if app.follows(Difference.REQUESTS):
+                raise
             _read_and_write(app, client, location, changes, denial)
-    app.print_message("Metadata written.")
+    app.print_message("Metadata written.", vault=f"Success! Data written to: {location.api_path('metadata')}")
 
 
 def _read_and_write(
@@ -159,8 +176,8 @@ def _read_and_write(
     )
     try:
         if custom := changes.get("custom_metadata"):
-            with app.preparing(client) as reading:
-                stored = reading.kv.get_metadata(location.name, mount=location.mount).custom_metadata
+            with app.preparing(client) as reader:
+                stored = reader.kv.get_metadata(location.name, mount=location.mount).custom_metadata
             custom = {name: value for name, value in {**stored, **custom}.items() if value is not None}
         client.kv.put_metadata(location.name, custom_metadata=custom, mount=location.mount, **settings)
     except PermissionDenied:
@@ -194,6 +211,10 @@ def delete(app: App, path: str, mount: str, yes: bool) -> None:  # noqa: FBT001
     mount_and_path(mount, path)
     app.confirm("This permanently deletes the secret and all its versions.", yes=yes)
     with connect(app, mount, path, versioned=True) as (client, location):
+        if app.follows(Difference.OUTPUT):
+            client.logical.delete(location.api_path("metadata"))
+            click.echo(f"Success! Data deleted (if it existed) at: {location.api_path('metadata')}")
+            return
         client.kv.delete_metadata(location.name, mount=location.mount)
     warn_of_api_path(app, location)
     app.print_message("Deleted the secret and all its versions.")

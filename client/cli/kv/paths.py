@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,7 +22,7 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
 
     Raises LocalError if the path names no secret, unless `whole_mount` allows a bare mount.
     """
-    rest = path.strip("/")
+    rest = _clean(path)
     if not mount.strip("/"):
         mount, _, rest = rest.partition("/")
     if not mount.strip("/") or not (rest or whole_mount):
@@ -31,6 +32,11 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
             field="path",
         )
     return mount.strip("/"), rest
+
+
+def _clean(path: str) -> str:
+    """Remove empty segments, which result from joining a folder and a key with a slash."""
+    return re.sub("/+", "/", path).strip("/")
 
 
 @dataclass(frozen=True)
@@ -51,6 +57,10 @@ class SecretLocation:
         """The full path, including the mount."""
         return f"{self.mount}/{self.name}".rstrip("/")
 
+    def api_path(self, route: str) -> str:
+        """Return the path in the API. Only a versioned mount has routes such as "data"."""
+        return f"{self.mount}/{route}/{self.name}".rstrip("/") if self.versioned else self.path
+
 
 def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool = False) -> SecretLocation:
     """Resolve a secret's location by looking up its mount. Raises LocalError like `mount_and_path`.
@@ -58,7 +68,7 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     If the token cannot see the mount, the location is guessed: the request will be denied anyway.
     """
     guess = SecretLocation(*mount_and_path(mount, path, whole_mount=whole_mount))
-    whole = f"{mount.strip('/')}/{path.strip('/')}".strip("/") if mount.strip("/") else guess.path
+    whole = f"{mount.strip('/')}/{_clean(path)}".strip("/") if mount.strip("/") else guess.path
     try:
         with app.preparing(client) as reading:
             response = reading.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or whole}").data or {}

@@ -28,7 +28,7 @@ def show_plain(app: App, client: Client, location: SecretLocation, field: str) -
     response = client.logical.read(location.path)
     data = response.data or {}
     if field:
-        app.show_field(data, field)
+        app.show_field({"data": data} | data, field)
         return
     text = pairs(data)
     heading = section("Data", max(len(line) for line in text.splitlines()))

@@ -5,21 +5,21 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, field_option, hidden, pass_app
 from holdfast.client.cli.auth_output import show_auth
-from holdfast.client.cli.output import pairs
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.output import Format, pairs
 from holdfast.client.cli.responses import envelope
 from holdfast.client.cli.text import input_line
+from holdfast.client.cli.vault import output as vault_output
+from holdfast.client.cli.vault.settings import token_store
 from holdfast.client.config import checked_token, lookup, write_token_file
 from holdfast.client.local_errors import LocalError
+from holdfast.client.results import LogicalResponse
 from holdfast.proto.errors import LOGIN_METHOD, NotFound, Unauthenticated
-
-if TYPE_CHECKING:
-    from holdfast.client.results import LogicalResponse
 
 METHODS = (
     "token",
@@ -103,6 +103,13 @@ def log_in(
     field: str = "",
 ) -> None:
     """Log in with an auth method, then store and print the token."""
+    if app.follows(Difference.TOKEN_STORE):
+        app.command = "login"  # `auth -method` calls this too
+        stores = not (no_store or token_only)
+        _log_in_as_vault(
+            app, arguments, method, path, stores=stores, prints=not no_print, field="token" if token_only else field
+        )
+        return
     from holdfast.client.calls.auth import token_of
 
     if method == "token":
@@ -132,6 +139,44 @@ def log_in(
         show_auth(app, response, field, heading=f"Logged in. {storage_note}\n\n")
 
 
+def _log_in_as_vault(
+    app: App, arguments: tuple[str, ...], method: str, path: str, *, stores: bool, prints: bool, field: str
+) -> None:
+    if not stores and app.follows(Difference.WRAPPED_LOGIN):
+        app.login_wrap_ttl_s = app.config(token="").wrap_ttl_s
+    try:
+        response = (
+            _look_up(app, arguments) if method == "token" else _LOGIN_BY_METHOD[method](app, arguments, path or method)
+        )
+    except vault_output.WrappedSecret as wrapped:
+        vault_output.show_secret(app, wrapped.response, "wrapping_token" if field == "token" else field)
+        return
+    if (response.auth or {}).get("mfa_requirement"):
+        if not app.interactive:  # a script continues at sys/mfa/validate
+            vault_output.show_secret(app, response, field)
+            return
+        response = app.vault_client(token="", wrap_ttl_s=0).logged_in(response, _prompt_passcode)
+    if not (token := (response.auth or {}).get("client_token")):
+        raise NotFound("the login response contains no token. Check that the path belongs to an auth method.")
+    if stores:
+        token_store(app).store(token)
+        _warn_of_environment(app)
+    if prints and not field and app.format is Format.TABLE:
+        click.echo(f"Success! You are now authenticated. The token is {'stored' if stores else 'not stored'}.\n")
+    if prints:
+        vault_output.show_secret(app, response, field)
+
+
+def _look_up(app: App, arguments: tuple[str, ...]) -> LogicalResponse:
+    """Return the login response that corresponds to an existing token."""
+    token = _token(app, arguments)
+    data = app.vault_client(token=token, wrap_ttl_s=0).read("auth/token/lookup-self").data or {}
+    auth = {name: data[source] for name, source in _AUTH.items() if source in data}
+    auth["identity_policies"] = data.get("identity_policies")
+    auth["policies"] = sorted({*data["policies"], *(data.get("identity_policies") or ())})
+    return LogicalResponse(None, auth={**auth, "client_token": token})
+
+
 def _prompt_passcode(method: str) -> str:
     return hidden(f"MFA passcode for {method} (will be hidden): ")
 
@@ -140,7 +185,7 @@ def _by_password(app: App, arguments: tuple[str, ...], path: str) -> LogicalResp
     parameters = _parse_parameters(app, arguments, ("username", "password"))
     username = parameters.get("username") or _prompt(app, "User name")
     password = parameters.get("password") or hidden("Password (will be hidden): ")
-    with app.client(token="", wrap_ttl_s=0) as client:
+    with app.client(token="", wrap_ttl_s=app.login_wrap_ttl_s) as client:
         return client.login_userpass(username, password, mount=path, code=_prompt_passcode)
 
 
@@ -149,14 +194,14 @@ def _by_approle(app: App, arguments: tuple[str, ...], path: str) -> LogicalRespo
     role_id = parameters.get("role_id") or _prompt(app, "Role ID")
     # A role may not require a secret ID: an empty secret_id= skips the prompt.
     secret_id = parameters["secret_id"] if "secret_id" in parameters else hidden("Secret ID (will be hidden): ")
-    with app.client(token="", wrap_ttl_s=0) as client:
+    with app.client(token="", wrap_ttl_s=app.login_wrap_ttl_s) as client:
         return client.login_approle(role_id, secret_id, mount=path, code=_prompt_passcode)
 
 
 def _by_jwt(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
     parameters = _parse_parameters(app, arguments, ("role", "jwt"))
     token = parameters.get("jwt") or hidden("JWT (will be hidden): ")
-    with app.client(token="", wrap_ttl_s=0) as client:
+    with app.client(token="", wrap_ttl_s=app.login_wrap_ttl_s) as client:
         return client.login_jwt(token, parameters.get("role", ""), mount=path, code=_prompt_passcode)
 
 
@@ -199,7 +244,7 @@ def _by_ticket(app: App, arguments: tuple[str, ...], path: str) -> LogicalRespon
 
 
 def _send_login(app: App, path: str, fields: dict[str, str]) -> LogicalResponse:
-    with app.client(token="", wrap_ttl_s=0) as client:
+    with app.client(token="", wrap_ttl_s=app.login_wrap_ttl_s) as client:
         return client.logical.write(f"auth/{path.strip('/')}/login", fields)
 
 
@@ -242,9 +287,7 @@ def _prompt(app: App, what: str) -> str:
 
 
 def _check_token(app: App, arguments: tuple[str, ...], *, no_store: bool, no_print: bool, token_only: bool) -> None:
-    if len(arguments) > 1:
-        raise LocalError("-method=token takes one argument, the token.", field="token")
-    token = _token(app, arguments[0] if arguments else None)
+    token = _token(app, arguments)
     with app.client(token=token, wrap_ttl_s=0) as client:
         token_data = client.logical.read("auth/token/lookup-self").data or {}
     if token_only:
@@ -267,18 +310,19 @@ def _check_token(app: App, arguments: tuple[str, ...], *, no_store: bool, no_pri
 
 
 def _warn_of_environment(app: App) -> None:
-    if lookup(app.environment, "TOKEN"):
-        app.caution(
-            "HOLDFAST_TOKEN or VAULT_TOKEN is set and overrides the stored token. Unset it to use the new token."
-        )
+    if lookup(app.variables, "TOKEN"):
+        names = "VAULT_TOKEN" if app.follows(Difference.VARIABLES) else "HOLDFAST_TOKEN or VAULT_TOKEN"
+        app.caution(f"{names} is set and overrides the stored token. Unset it to use the new token.")
 
 
-def _token(app: App, arguments: str | None) -> str:
-    if arguments is None:
+def _token(app: App, arguments: tuple[str, ...]) -> str:
+    if len(arguments) > 1:
+        raise LocalError("-method=token takes one argument, the token.", field="token")
+    if not arguments:
         if app.settings.get("token"):
             return checked_token(app.settings["token"])
         return checked_token(hidden("Token (will be hidden): "))
-    text = arguments.removeprefix("token=")
+    text = arguments[0].removeprefix("token=")
     if text == "-":
         return checked_token(input_line())
     if not text:

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
-from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, format_for_stderr
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE
 from holdfast.client.cli.output import Format, table
 from holdfast.client.cli.status import status_facts, status_text
 from holdfast.client.cluster_status import read_cluster_status
@@ -83,6 +84,14 @@ operator.add_later(
     help="PGP public key files to encrypt the unseal keys to, one per key.",
 )
 @click.option("--root-token-pgp-key", default="", metavar="FILE", help="PGP public key to encrypt the root token to.")
+@click.option(
+    "--recovery-shares",
+    type=click.IntRange(1, 255),
+    help="Like -key-shares, for an auto-unseal provider: the keys are printed as recovery keys.",
+)
+@click.option("--recovery-threshold", type=click.IntRange(1, 255), help="Like -key-threshold, for recovery keys.")
+@click.option("--recovery-pgp-keys", multiple=True, metavar="FILES", help="Like -pgp-keys, for recovery keys.")
+@click.option("--stored-shares", type=int, expose_value=False, hidden=True, help="No effect, as in Vault.")
 @pass_app
 def init(
     app: App,
@@ -92,6 +101,9 @@ def init(
     status: bool,
     pgp_keys: tuple[str, ...],
     root_token_pgp_key: str,
+    recovery_shares: int | None,
+    recovery_threshold: int | None,
+    recovery_pgp_keys: tuple[str, ...],
 ) -> None:
     """Initialize a new cluster.
 
@@ -107,7 +119,19 @@ def init(
     """
     if status:
         click.get_current_context().exit(_show_whether_initialized(app))
+    is_recovery = bool(recovery_shares or recovery_threshold or recovery_pgp_keys)
+    if is_recovery and pgp_keys:
+        raise LocalError("there is one set of keys, so use -recovery-pgp-keys with the other -recovery flags.")
+    if is_recovery:
+        key_shares = recovery_shares or 5
+        key_threshold = recovery_threshold
+        pgp_keys = recovery_pgp_keys
     threshold = min(3, key_shares) if key_threshold is None else key_threshold
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import keys
+
+        keys.initialize(app, key_shares, threshold, ",".join(pgp_keys), root_token_pgp_key, is_recovery=is_recovery)
+        return
     if threshold > key_shares or (threshold == 1 and key_shares > 1):
         raise LocalError("-key-threshold must be between 2 and -key-shares, or 1 with a single share.", field="-t")
     with app.client() as client:
@@ -127,7 +151,16 @@ def init(
         "root_token": result.root_token,
         **({} if result.vault_mode is None else {"vault_mode": result.vault_mode}),
     }
-    lines = [f"Unseal Key {number}: {share}" for number, share in enumerate(result.shares, 1)]
+    if is_recovery:
+        value |= {
+            "recovery_keys_b64": list(result.shares),
+            "recovery_keys_shares": len(result.shares),
+            "recovery_keys_threshold": threshold,
+        }
+    lines = [
+        f"{'Recovery' if is_recovery else 'Unseal'} Key {number}: {share}"
+        for number, share in enumerate(result.shares, 1)
+    ]
     lines += ["", f"Initial Root Token: {result.root_token}", ""]
     lines.append(
         f"This is the only copy. Give each of the {len(result.shares)} keys to a different person, and store the"
@@ -173,12 +206,18 @@ def unseal(app: App, share: str | None, reset: bool, cluster: bool) -> None:  # 
     if cluster:
         _unseal_cluster(app, share or "")
         return
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import node
+
+        node.unseal(app, {"reset": True} if reset else {"key": share})
+        return
     with app.client() as client:
         status = client.sys.unseal(share or "", reset=reset)
     app.show(status_facts(status), lambda: status_text(status))
 
 
 def _unseal_cluster(app: App, share: str) -> None:
+    app.command = "operator unseal -cluster"  # Vault has no such command
     with app.client() as client:
         ceremony = client.sys.unseal_cluster(share)
     app.show(_ceremony_facts(ceremony), lambda: _ceremony_text(ceremony))
@@ -222,9 +261,12 @@ def seal(app: App) -> None:
     Example:
       holdfast operator seal
     """
-    with app.client() as client:
-        client.sys.seal()
-    app.print_message("The node is sealed.")
+    if app.follows(Difference.REQUESTS):
+        app.write("sys/seal")
+    else:
+        with app.client() as client:
+            client.sys.seal()
+    app.print_message("The node is sealed.", vault="Success! Vault is sealed.")
 
 
 @operator.command("step-down", context_settings=SETTINGS)
@@ -236,6 +278,12 @@ def step_down(app: App) -> None:
     Example:
       holdfast operator step-down
     """
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import settings
+
+        app.write("sys/step-down")
+        click.echo(f"Success! Stepped down: {settings.server_address(app).origin}")
+        return
     with app.client() as client:
         successor = client.sys.step_down()
     value: dict[str, Any] = {"new_leader_id": successor or None}
@@ -271,11 +319,17 @@ def _on_one_line(text: str) -> str:
 def _show_whether_initialized(app: App) -> int:
     """Print the result of `operator init -status` and return the exit code."""
     try:
-        with app.client() as client:
-            initialized = read_cluster_status(client).initialized
+        if app.follows(Difference.REQUESTS):
+            initialized = app.vault_client(wrap_ttl_s=0).read("sys/init").body["initialized"]
+        else:
+            with app.client() as client:
+                initialized = read_cluster_status(client).initialized
     except HoldfastError as error:
-        click.echo(format_for_stderr(error, app.format), err=True)
+        app.print_error(error)
         return EXIT_LOCAL
     text = "The cluster is initialised." if initialized else "The cluster is not initialised: `holdfast operator init`."
-    app.show({"initialized": initialized}, lambda: text)
+    if app.follows(Difference.OUTPUT):
+        app.show({"Initialized": initialized}, lambda: f"Vault is {'' if initialized else 'not '}initialized")
+    else:
+        app.show({"initialized": initialized}, lambda: text)
     return 0 if initialized else EXIT_REMOTE

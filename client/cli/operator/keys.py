@@ -5,13 +5,17 @@ from __future__ import annotations
 import binascii
 import secrets
 import string
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, hidden, pass_app, yes_option
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.output import table
+from holdfast.client.cli.text import input_line
 from holdfast.client.key_results import NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
 from holdfast.common.openpgp import decode_key_file
@@ -69,6 +73,15 @@ _nonce = click.option(
     "--rotate-root-key", is_flag=True, help="With -init: also replace the root key. Invalidates batch tokens."
 )
 @click.option("--backup", is_flag=True, help="With -init and -pgp-keys: also store the new keys at sys/rekey/backup.")
+@click.option("--backup-retrieve", is_flag=True, help="Print the keys that -backup stored.")
+@click.option("--backup-delete", is_flag=True, help="Delete the keys that -backup stored.")
+@click.option(
+    "--target",
+    type=click.Choice(["barrier", "unseal", "recovery", "hsm"]),
+    expose_value=False,
+    hidden=True,
+    help="No effect: the unseal keys are also the recovery keys.",
+)
 @_nonce
 @yes_option
 @pass_app
@@ -96,7 +109,17 @@ def rekey(app: App, /, share: str | None, **flags: Any) -> None:
         raise LocalError("-rotate-root-key needs -init, and cannot be used with -no-verify.", field="-rotate-root-key")
     if flags["backup"] and not flags["init"]:
         raise LocalError("-backup needs -init and -pgp-keys.", field="-backup")
-    if flags["init"]:
+    if flags["backup_retrieve"]:
+        with app.client() as client:
+            show_response(app, client.logical.read("sys/rekey/backup"), "")
+    elif flags["backup_delete"]:
+        app.delete("sys/rekey/backup")
+        app.print_message("Deleted.", vault="Success! Delete stored keys (if they existed)")
+    elif app.follows(Difference.REKEY):
+        from holdfast.client.cli.vault import keys
+
+        keys.rekey(app, share, flags)
+    elif flags["init"]:
         _rekey_init(app, share, flags)
     elif flags["status"]:
         _rekey_show(app, None)
@@ -255,6 +278,8 @@ def _show_new(app: App, new_shares: NewShares) -> None:
     ]
     lines.append(words[new_shares.in_force])
     app.show(facts, lambda: "\n".join(lines))
+    if new_shares.in_force != "yes" and not sys.stdout.isatty():  # a script may store the output unread
+        app.caution(words[new_shares.in_force].replace("\n", " "))
 
 
 @click.command("generate-root", cls=Command, context_settings=SETTINGS)
@@ -292,13 +317,16 @@ def generate_root(app: App, /, share: str | None, **flags: Any) -> None:
       holdfast operator generate-root -dr-token -init
     """
     if flags["generate_otp"]:
-        with app.client() as client:
-            length = _ceremony(client, flags).root_status().otp_length
-        otp = "".join(secrets.choice(_ALPHABET) for _ in range(length))
-        app.show({"otp": otp}, lambda: otp)
+        otp = "".join(secrets.choice(_ALPHABET) for _ in range(_read_otp_length(app, flags)))
+        app.show({"otp": otp, "otp_length": len(otp)}, lambda: otp)
     elif flags["decode"]:
-        token = decode_token(flags["decode"], flags["otp"] or hidden("OTP (will be hidden): "))
+        encoded = input_line() if flags["decode"] == "-" else flags["decode"]
+        token = decode_token(encoded, flags["otp"] or hidden("OTP (will be hidden): "))
         app.show({"token": token}, lambda: token)
+    elif app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault.keys import generate_root as generate_as_vault
+
+        generate_as_vault(app, share, flags)
     elif flags["init"]:
         with app.client() as client:
             keys = read_key_files(flags["pgp_key"])
@@ -308,6 +336,13 @@ def generate_root(app: App, /, share: str | None, **flags: Any) -> None:
             _root_show(app, _ceremony(client, flags).root_cancel())
     else:
         _root_update(app, share, flags)
+
+
+def _read_otp_length(app: App, flags: dict[str, Any]) -> int:
+    with app.client() as client:
+        if app.follows(Difference.REQUESTS) and not flags["dr_token"]:
+            return int((client.logical.read("sys/generate-root/attempt").data or {})["otp_length"])
+        return int(_ceremony(client, flags).root_status().otp_length)
 
 
 def _ceremony(client: Client, flags: dict[str, Any]) -> Any:

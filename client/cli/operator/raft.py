@@ -9,6 +9,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.operator.raft_autopilot import autopilot, why_unreached
 from holdfast.client.cli.operator.raft_join import become_node, how_to_join, joining_options
 from holdfast.client.cli.operator.raft_join_token import join_token
@@ -119,6 +120,11 @@ def list_peers(app: App) -> None:
       holdfast operator raft list-peers -format=json
       holdfast operator members
     """
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import node
+
+        (node.show_members if app.command == "operator members" else node.show_peers)(app)
+        return
     with app.client() as client:
         membership = client.raft.list_peers()
     app.show(_value(membership), lambda: _text(membership))
@@ -143,6 +149,10 @@ def remove_peer(app: App, node_id: str, *, force: bool) -> None:
     Example:
       holdfast operator raft remove-peer node-4
     """
+    if app.follows(Difference.REQUESTS):
+        app.write("sys/storage/raft/remove-peer", {"server_id": node_id} | ({"force": True} if force else {}))
+        click.echo("Peer removed successfully!")
+        return
     with app.client() as client:
         index = client.raft.remove_peer(node_id, force=force)
     app.show({"data": {"node_id": node_id, "index": index}}, lambda: f"Removed {node_id} from the cluster.")

@@ -7,6 +7,7 @@ from datetime import timedelta
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.operator_results import AutopilotConfiguration, AutopilotServer, AutopilotState
@@ -34,6 +35,11 @@ def state(app: App) -> None:
     Example:
       holdfast operator raft autopilot state
     """
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import node
+
+        node.show_autopilot_state(app)
+        return
     with app.client() as client:
         cluster = client.raft.autopilot_state()
     app.show({"data": _state_value(cluster)}, lambda: _state_text(cluster))
@@ -48,6 +54,11 @@ def get_config(app: App) -> None:
     Example:
       holdfast operator raft autopilot get-config
     """
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import node
+
+        node.show_autopilot_config(app)
+        return
     with app.client() as client:
         config = client.raft.autopilot_config()
     app.show({"data": _config_value(config)}, lambda: _config_text(config))
@@ -98,6 +109,13 @@ def set_config(
     def optional_duration(text: str | None, name: str) -> timedelta | None:
         return None if text is None else parse_duration(text, field=name)
 
+    if app.follows(Difference.REQUESTS):
+        flags = click.get_current_context().params
+        app.write(
+            "sys/storage/raft/autopilot/configuration",
+            {name: value for name, value in flags.items() if value is not None},
+        )
+        return
     with app.client() as client:
         config = client.raft.set_autopilot_config(
             cleanup_dead_servers=cleanup_dead_servers,

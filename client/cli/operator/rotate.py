@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.operator.keys import status_option
 from holdfast.client.cli.output import table, timestamp
 from holdfast.client.durations import parse_duration
@@ -26,6 +27,13 @@ def rotate(app: App, status: bool) -> None:  # noqa: FBT001
       holdfast operator rotate
       holdfast operator rotate -status
     """
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import node
+
+        if not status:
+            app.write("sys/rotate")
+        node.show_key_status(app, "" if status else "Success! Rotated key\n\n")
+        return
     with app.client() as client:
         current = client.keys.status() if status else client.keys.rotate()
     _show_keys(app, current)
@@ -42,6 +50,11 @@ def key_status(app: App) -> None:
     Example:
       holdfast operator key-status
     """
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault import node
+
+        node.show_key_status(app)
+        return
     with app.client() as client:
         _show_keys(app, client.keys.status())
 

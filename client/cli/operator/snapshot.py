@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.errors import Declined
 from holdfast.client.cli.operator.restore_repair import repair
 from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
@@ -54,6 +55,11 @@ def save(app: App, file: Path, force: bool) -> None:  # noqa: FBT001
       holdfast operator raft snapshot save /backups/holdfast-$(date +%F).hfsnap
       holdfast operator raft snapshot save - > holdfast.hfsnap
     """
+    if app.follows(Difference.SNAPSHOT_FILE):
+        from holdfast.client.cli.vault import node
+
+        node.save_snapshot(app, file)
+        return
     meter = Meter("Saving")
     if str(file) == "-":
         if sys.stdout.isatty():
@@ -131,6 +137,11 @@ def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy:
       holdfast operator raft snapshot restore -yes -force -drill production.hfsnap
       holdfast operator raft snapshot restore -yes -force other-cluster.hfsnap
     """
+    if app.follows(Difference.REQUESTS):
+        from holdfast.client.cli.vault import node
+
+        node.restore_snapshot(app, file, force=force, drill=drill, skip_safety_copy=skip_safety_copy)
+        return
     info = inspect(file)
     meter = Meter("Restoring")
     with app.client() as client:

@@ -53,6 +53,11 @@ def run_cli(environment: Mapping[str, str], home: Path, line: str, *words: str, 
     return _ended(lambda: run([*shlex.split(line), *words], App(patient, home=home)), stdin)
 
 
+def run_as_vault(environment: Mapping[str, str], home: Path, *words: str, stdin: str = "") -> CommandResult:
+    """Run `holdfast-vault` without a terminal."""
+    return _ended(lambda: run(words, App(environment, home=home, vault_name="vault")), stdin)
+
+
 def commands(base: Mapping[str, str], home: Path) -> Callable[..., CommandResult]:
     """Return a command runner with this environment. It expects exit code 0 unless another is given."""
 

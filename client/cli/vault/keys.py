@@ -1,0 +1,197 @@
+"""The requests and the output of Vault's `operator init`, `rekey` and `generate-root`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.client.cli.operator.keys import read_key_files
+from holdfast.client.cli.vault.client import Request
+from holdfast.client.cli.vault.node import read_seal_status, send
+from holdfast.client.cli.vault.output import Rows, key_values, show
+from holdfast.client.local_errors import LocalError
+
+if TYPE_CHECKING:
+    from holdfast.client.cli.app import App
+
+_ROOT_FIELDS: Mapping[str, object] = {
+    "nonce": "",
+    "started": False,
+    "progress": 0,
+    "required": 0,
+    "complete": False,
+    "encoded_token": "",
+    "encoded_root_token": "",
+    "pgp_fingerprint": "",
+    "otp": "",
+    "otp_length": 0,
+}
+_REKEY_FIELDS: Mapping[str, object] = {
+    "nonce": "",
+    "started": False,
+    "t": 0,
+    "n": 0,
+    "progress": 0,
+    "required": 0,
+    "pgp_fingerprints": None,
+    "backup": False,
+    "verification_required": False,
+    "verification_nonce": "",
+}
+
+
+def _without_heading(rows: Rows) -> str:
+    return key_values(rows).split("\n", 2)[2]
+
+
+def initialize(
+    app: App, shares: int, threshold: int, key_files: str, token_key_file: str, *, is_recovery: bool
+) -> None:
+    """Initialize the cluster, and print the keys and the root token. With auto-unseal, they are recovery keys."""
+    is_recovery = is_recovery or not (key_files or app.shows_requests or read_seal_status(app)["type"] == "shamir")
+    parameters = {
+        "recovery_shares" if is_recovery else "secret_shares": shares,
+        "recovery_threshold" if is_recovery else "secret_threshold": threshold,
+        "recovery_pgp_keys" if is_recovery else "pgp_keys": read_key_files(key_files),
+        "root_token_pgp_key": "".join(read_key_files(token_key_file)),
+    }
+    created = send(app, Request("write", "sys/init", parameters))
+    unseal_keys = created.get("keys_base64") or []
+    recovery_keys = created.get("recovery_keys_base64") or []
+    value = {
+        "unseal_keys_b64": unseal_keys,
+        "unseal_keys_hex": created.get("keys") or [],
+        "unseal_shares": len(unseal_keys) or 1,
+        "unseal_threshold": 1 if recovery_keys else threshold,
+        "recovery_keys_b64": recovery_keys,
+        "recovery_keys_hex": created.get("recovery_keys") or [],
+        "recovery_keys_shares": len(recovery_keys),
+        "recovery_keys_threshold": threshold if recovery_keys else 0,
+        "root_token": created["root_token"],
+    }
+    kind = "Recovery" if recovery_keys else "Unseal"
+    lines = [f"{kind} Key {number}: {key}" for number, key in enumerate(recovery_keys or unseal_keys, 1)]
+    lines += ["", f"Initial Root Token: {created['root_token']}", ""]
+    lines.append(
+        f"Vault initialized with {len(recovery_keys or unseal_keys)} key shares and a key threshold of {threshold}."
+        "\nThis is the only copy. Without these keys, the data cannot be decrypted."
+    )
+    show(app, value, lambda: "\n".join(lines))
+
+
+def rekey(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
+    """Run the step of `operator rekey` that the flags select."""
+    if flags["age_recipients"] or flags["recover_from"] or flags["rotate_root_key"]:
+        raise LocalError("-age-recipients, -recover-from and -rotate-root-key need `holdfast operator rekey`.")
+    is_verifying = bool(flags["verify"]) and not flags["init"]
+    status = Request("read", "sys/rekey/verify" if is_verifying else "sys/rekey/init")
+    if flags["init"]:
+        _show_rekey(app, send(app, Request("write", "sys/rekey/init", _rekey_parameters(flags))))
+    elif flags["status"]:
+        _show_rekey(app, send(app, status))
+    elif flags["cancel"]:
+        send(app, Request("delete", status.path, body={"nonce": flags["nonce"]}))
+        click.echo(f"Success! Canceled {'rekey verification' if is_verifying else 'rekeying'} (if it was started)")
+    else:
+        current = send(app, status)
+        if not current["started"]:
+            raise LocalError("no rekey is in progress. Start one with `holdfast operator rekey -init`.")
+        nonce = flags["nonce"] or current["nonce"]
+        path = "sys/rekey/verify" if is_verifying else "sys/rekey/update"
+        step = send(app, Request("write", path, {"key": app.key_share(share, nonce), "nonce": nonce}))
+        if not step.get("complete"):
+            _show_rekey(app, step)
+        elif is_verifying:
+            click.echo(
+                "Rekey verification successful. The rekey operation is complete and the new keys are now active."
+            )
+        else:
+            _show_new_keys(app, step)
+
+
+def _rekey_parameters(flags: Mapping[str, Any]) -> dict[str, Any]:
+    parameters = {
+        "secret_shares": flags["key_shares"] or 5,
+        "secret_threshold": flags["key_threshold"] or 3,
+        "pgp_keys": read_key_files(",".join(flags["pgp_keys"])),
+        "backup": flags["backup"],
+        "require_verification": bool(flags["verify"]),
+    }
+    return {name: value for name, value in parameters.items() if value != []}
+
+
+def _show_rekey(app: App, status: Mapping[str, Any]) -> None:
+    rows: Rows = [("Nonce", status["nonce"]), ("Started", status["started"])]
+    if "required" not in status:  # a verification
+        rows = [("Started", status["started"]), ("New Shares", status["n"]), ("New Threshold", status["t"])]
+        rows += [
+            ("Verification Nonce", status["nonce"]),
+            ("Verification Progress", f"{status['progress']}/{status['t']}"),
+        ]
+        show(app, status, lambda: key_values(rows))
+        return
+    facts = {**_REKEY_FIELDS, **status}
+    if status["started"]:
+        if status["progress"] == status["required"]:
+            rows.append(("Rekey Progress", "Complete"))
+        else:
+            rows.append(("Rekey Progress", f"{status['progress']}/{status['required']}"))
+        rows += [("New Shares", status["n"]), ("New Threshold", status["t"])]
+        rows.append(("Verification Required", facts["verification_required"]))
+    if facts["verification_nonce"]:
+        rows.append(("Verification Nonce", facts["verification_nonce"]))
+    if facts["pgp_fingerprints"]:
+        rows += [("PGP Fingerprints", facts["pgp_fingerprints"]), ("Backup", facts["backup"])]
+    show(app, facts, lambda: key_values(rows))
+
+
+def _show_new_keys(app: App, step: Mapping[str, Any]) -> None:
+    facts = {"pgp_fingerprints": None, "backup": False, "verification_required": False, **step}
+    lines = [""]
+    for index, key in enumerate(step["keys_base64"]):
+        holder = f" fingerprint: {step['pgp_fingerprints'][index]}; value" if step.get("pgp_fingerprints") else ""
+        lines.append(f"Key {index + 1}{holder}: {key}")
+    lines += ["", f"Operation nonce: {step['nonce']}"]
+    if facts["verification_required"]:
+        lines += ["", f"Verification Nonce: {step['verification_nonce']}"]
+        app.caution("the new keys are not active until a threshold of them is entered with -verify. Keep the old keys.")
+    elif step.get("in_force") == "unknown":
+        app.caution("it is unknown whether the new keys are active. Keep the old keys and the new ones.")
+    show(app, facts, lambda: "\n".join(lines))
+
+
+def generate_root(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
+    """Run the step of `operator generate-root` that the flags select, other than `-decode` and `-generate-otp`."""
+    base = "sys/replication/dr/secondary/generate-operation-token" if flags["dr_token"] else "sys/generate-root"
+    if flags["cancel"]:
+        send(app, Request("delete", f"{base}/attempt"))
+        click.echo("Success! Root token generation canceled (if it was started)")
+        return
+    if flags["init"]:
+        parameters = {"otp": flags["otp"], "pgp_key": "".join(read_key_files(flags["pgp_key"]))}
+        _show_root(app, send(app, Request("write", f"{base}/attempt", parameters)))
+        return
+    status = send(app, Request("read", f"{base}/attempt"))
+    if not flags["status"]:
+        if not status["started"]:
+            raise LocalError("no root token generation is in progress. Start one with -init.")
+        nonce = flags["nonce"] or status["nonce"]
+        status = send(app, Request("write", f"{base}/update", {"key": app.key_share(share, nonce), "nonce": nonce}))
+    _show_root(app, status)
+
+
+def _show_root(app: App, status: Mapping[str, Any]) -> None:
+    facts = {**_ROOT_FIELDS, **{name: value for name, value in status.items() if value is not None}}
+    rows: Rows = [
+        ("Nonce", facts["nonce"]),
+        ("Started", facts["started"]),
+        ("Progress", f"{facts['progress']}/{facts['required']}"),
+        ("Complete", facts["complete"]),
+    ]
+    optional = {"PGP Fingerprint": "pgp_fingerprint", "Encoded Token": "encoded_token", "OTP": "otp"}
+    rows += [(label, facts[name]) for label, name in optional.items() if facts[name]]
+    if facts["otp_length"] and not facts["complete"]:
+        rows.append(("OTP Length", facts["otp_length"]))
+    show(app, facts, lambda: _without_heading(rows))
