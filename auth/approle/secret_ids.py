@@ -205,7 +205,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     role = await require_role(ctx, view)
     names = scan(secret_ids_of(view, role), f"secret/{role.uuid}/id")
     records = [await load_secret_id(view, role, name) async for name in names]
-    accessors = sorted(secret.accessor for secret in records if secret is not None)
+    accessors = sorted(secret.accessor for secret in records if secret is not None and not secret.ended(ctx.now))
     if not accessors:
         raise NotFound("the role has no secret IDs")
     return Response(data={"keys": accessors})

@@ -433,20 +433,22 @@ async def _scan_accessors(ctx: HandlerContext, tree: StorageView) -> AsyncGenera
     """Yield the accessors that follow the request's cursor: this cluster's, and then the replicated ones."""
     assert isinstance(tree, Transaction)
     after = ctx.data["after"]
+    accessors = functools.partial(store.accessors, now=ctx.now, mounted=ctx.auth_mounts)
     if not global_store.is_global(after):
-        async for accessor in store.accessors(token_scope.request_store(ctx, tree), after):
+        async for accessor in accessors(token_scope.request_store(ctx, tree), after):
             yield accessor
         after = ""
     if await global_store.is_initialized(view := global_store.view_of(tree, ctx.scope)):
-        async for accessor in store.accessors(view, after):
+        async for accessor in accessors(view, after):
             yield accessor
 
 
 async def _accessors(ctx: HandlerContext, tree: StorageView) -> Response:
-    """List the token accessors.
+    """List the accessors of the valid tokens.
 
     They are in storage order on every protocol, and Vault does not sort them either. Sorting would require reading
-    every token for each page.
+    every token for each page. A page also reads the ended tokens between its keys, until the sweep deletes them:
+    clients take a short page for the last one.
     """
     page = await read_page(_scan_accessors(ctx, tree), ctx.data["limit"])
     if not page.keys and not ctx.data["after"]:

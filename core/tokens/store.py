@@ -320,12 +320,14 @@ async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:
     return None if record is None else decode(record)
 
 
-async def accessors(view: StorageView, after: str) -> AsyncGenerator[str, None]:
-    """Yield the accessors that follow `after` in storage order. The token of `after` may have been revoked since."""
+async def accessors(
+    view: StorageView, after: str, *, now: datetime, mounted: Container[str]
+) -> AsyncGenerator[str, None]:
+    """Yield the accessors that `by_accessor` finds, in storage order from `after`, whose token may have ended since."""
     async for name in scan(view, "accessor", (await _hashes(view)).accessor(after) if after else ""):
         token_hash = await view.get(f"accessor/{name}")
-        if token_hash is not None and (entry := await entry_at(view, token_hash.decode())) is not None:
-            yield entry.accessor
+        if token_hash is not None and (token := await by_hash(view, token_hash.decode(), now=now, mounted=mounted)):
+            yield token.entry.accessor
 
 
 async def use(view: StorageView, token: AuthenticatedToken) -> None:

@@ -13,6 +13,7 @@ from holdfast.core.plugin.names import paced, select_page
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.listing.names import Lister, NameFilter
+from holdfast.engines.kv.listing.overdue import is_overdue, may_have_overdue
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.kv.rotation.state import rotation_status
 from holdfast.engines.kv.secret import Secret
@@ -42,10 +43,17 @@ class DetailedLister(Lister):
 
     async def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
         """Yield the names that follow `after`; with `exclude_deleted`, not those whose current version is deleted."""
+        omits_overdue = await self.omits_names(ctx, view)
         async for name in super().names(ctx, view, after):
+            if omits_overdue and await is_overdue(view, _path(ctx, name), ctx.now):
+                continue
             secret = await _load(ctx, view, name) if ctx.data["exclude_deleted"] and name[-1] != "/" else None
             if not (secret and (version := secret.version(0)) and version.deleted(ctx.now)):
                 yield name
+
+    async def omits_names(self, ctx: HandlerContext, view: StorageView) -> bool:
+        """A detailed list omits overdue secrets itself, and counts them toward the limit of a page."""
+        return not ctx.data["details"] and await may_have_overdue(view, _path(ctx, ""), ctx.now)
 
     async def _detailed(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the metadata of each listed secret in `secrets`.

@@ -142,7 +142,12 @@ class Lister:
         """Return one page of names. Raise NotFound if an unfiltered list is empty."""
         filtered = ctx.data["filtered"]
         name_filter = self.name_filter(ctx)
-        if filtered or ctx.data["recursive"] or await name_filter.has_list_filter():
+        if (
+            filtered
+            or ctx.data["recursive"]
+            or await name_filter.has_list_filter()
+            or await self.omits_names(ctx, view)
+        ):
             page = await select_page(ctx, partial(self._visible, ctx, view, name_filter), presorted=True)
         else:
             page = await select_names(ctx, view, _storage_folder(ctx))
@@ -157,6 +162,10 @@ class Lister:
             prefixes = ctx.data.get("prefixes") or ("",)
             return scan_tree(view, folder, after, alphabetical=ctx.sorted_lists, prefixes=prefixes)
         return (scan_sorted if ctx.sorted_lists else scan)(view, folder, after)
+
+    async def omits_names(self, ctx: HandlerContext, view: StorageView) -> bool:  # noqa: ARG002
+        """Return whether `names` may omit a stored name."""
+        return False
 
     def name_filter(self, ctx: HandlerContext) -> NameFilter:
         """Return the filter for one request."""

@@ -4,6 +4,7 @@ from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
+from holdfast.core.tokens.store import tokens_prefix
 from holdfast.storage.transaction import Transaction
 
 
@@ -18,6 +19,11 @@ async def store_in_mount(node: CoreNode, mount: str, path: str, record: bytes) -
     """Store a record in a mount of the root namespace, without validation. mount: ends in "/"."""
     table = await mount_table(Transaction(node.consensus, node.barrier), ROOT)
     await store(node, f"{table.mounts[mount].records(ROOT)}/{path}", record)
+
+
+async def count_tokens(node: CoreNode) -> int:
+    """Count the stored tokens of the root namespace, including those that have ended."""
+    return len(await Transaction(node.consensus, node.barrier).view(tokens_prefix(ROOT)).list("id"))
 
 
 async def findings(node: CoreNode) -> list[tuple[str, str]]:

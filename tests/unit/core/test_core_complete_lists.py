@@ -58,7 +58,7 @@ async def test_no_declared_list_stops_at_a_full_page(monkeypatch: pytest.MonkeyP
 
     async def full_page(_: Transaction, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
         listed.append(path)
-        if after:
+        if after or path.endswith("/purge"):  # KV's index of due purges has only numbers
             unfinished.discard(path)
             return []
         unfinished.add(path)

@@ -20,6 +20,8 @@ from support.virtual.replication_sim.world import BaseWorld
 from support.virtual.simulated_sites import create_members
 
 from holdfast.auth.approle import ApproleMethod
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mount_table
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
@@ -131,10 +133,16 @@ class World(BaseWorld):
         """Return what still exists of the objects that only a purge, a tidy or pruning removes."""
         crl = x509.load_pem_x509_crl((await self.send("read", "pki/cert/crl"))["certificate"].encode())
         exists = {path: await self._exists("read", path) for path in _DELETED.values()}
-        exists["the secret ID"] = await self._exists("list", "auth/approle/role/app/secret-id")
+        exists["the secret ID"] = await self.leader.run(self._has_secret_id())
         exists["the CRL entry"] = len(crl) > 0
         exists["the first backup"] = self._first_backup in self.list_backups()
         return {name for name, is_retained in exists.items() if is_retained}
+
+    async def _has_secret_id(self) -> bool:
+        """Read storage, because the list omits a secret ID that has expired."""
+        txn = self.leader.running_node().requests.core.transaction()
+        view = txn.view((await mount_table(txn, ROOT)).mounts["auth/approle/"].records(ROOT))
+        return any([await view.list(f"secret/{role}id") for role in await view.list("secret")])
 
     async def _exists(self, operation: str, path: str) -> bool:
         try:

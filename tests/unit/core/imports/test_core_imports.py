@@ -9,7 +9,7 @@ import pytest
 from support.node.core_node import CoreNode, RecordingAuditDevice, run_due_work
 from support.node.engines import engine_node, restart_node
 from support.node.leases import issue_lease, live_credentials
-from support.node.stored_state import findings
+from support.node.stored_state import count_tokens, findings
 
 from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.runtime import Runtime
@@ -207,10 +207,10 @@ async def test_expired_tokens_are_not_swept_during_an_import() -> None:
     node.time += 120
     housekeeper = node.housekeeper()
     await run_due_work(housekeeper)
-    assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 2
+    assert await count_tokens(node) == 2
     await node.ask("update", "sys/import/finish", DIGEST)
     await run_due_work(housekeeper)
-    assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 1
+    assert await count_tokens(node) == 1
 
 
 class ExternalLeaseEngine(LeaseEngine):

@@ -9,6 +9,7 @@ import pytest
 from support.node.core_node import CoreNode, request_id
 from support.node.feature_levels import set_level
 from support.node.local_consensus import LocalConsensus
+from support.node.stored_state import count_tokens
 
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
@@ -422,9 +423,9 @@ async def test_sweep_removes_only_expired_tokens(node: CoreNode) -> None:
     lasting = await make(node, policies=["all"], ttl="100h")
     await node.ask("update", "auth/token/revoke", {"token": parent})
     node.time += 60
-    before = len((await node.ask("list", "auth/token/accessors"))["keys"])
+    before = await count_tokens(node)
     assert await node.ask("update", "auth/token/tidy") == {"removed": 6, "after": ""}
-    assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == before - 6
+    assert await count_tokens(node) == before - 6
     assert await valid(node, lasting)
     assert not any([await valid(node, token) for token in (*below, short)])
     assert await node.ask("update", "auth/token/tidy") == {"removed": 0, "after": ""}
