@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from holdfast.core.identity import effects, entities, fields, groups, imports
 from holdfast.core.identity.aliases import alias_paths
 from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount
+from holdfast.core.identity.letter_case import warn_of_other_case
 from holdfast.core.identity.mfa.enforcements import EnforcementPaths
 from holdfast.core.identity.mfa.logins import enrolment_path
 from holdfast.core.identity.mfa.methods import method_paths
@@ -135,7 +136,8 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
             store = await directory_for_mount(ctx, view, accessor)
             entity = await store.entity_of_alias(accessor, value)
     if entity is None:
-        return Response()
+        other = await store.entity_named(value, any_case=True) if by == "name" else None
+        return await warn_of_other_case(ctx, other, effects.READ_ENTITY, "was not returned")
     await effects.authorize(ctx, effects.READ_ENTITY, entity)
     return Response(data=await entities.to_response(ctx, entity, store, await alias_mounts(ctx, view)))
 
@@ -153,7 +155,8 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
         case _:
             group = await store.group_of_alias(accessor, value)
     if group is None:
-        return Response()
+        other = await store.group_named(value, any_case=True) if by == "name" else None
+        return await warn_of_other_case(ctx, other, effects.READ_GROUP, "was not returned")
     await effects.authorize(ctx, effects.READ_GROUP, group)
     return await groups.to_response(ctx, group, store, await alias_mounts(ctx, view))
 

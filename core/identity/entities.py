@@ -10,6 +10,7 @@ import msgspec
 from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, delete_site_records, directory
 from holdfast.core.identity.directory import Directory, default_name, new_id
+from holdfast.core.identity.letter_case import warn_of_other_case
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
 from holdfast.core.identity.records import MERGED_MAX, Entity, with_former_names
@@ -194,11 +195,13 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
     # Do not follow merged IDs: deleting a merged entity must not delete the surviving one.
     entity = await entities.entity(ctx.fields["id"]) if "id" in ctx.fields else await _find(ctx, entities)
-    if entity is not None:
-        await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
-        entities.drop_entity(entity)
-        await delete_site_records(ctx, view, entity.aliases)
-        await entities.move_mfa_secrets(entity.id)
+    if entity is None:
+        other = await entities.entity_named(ctx.fields.get("name", ""), any_case=True)
+        return await warn_of_other_case(ctx, other, effects.DELETE_ENTITY, "remains")
+    await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
+    entities.drop_entity(entity)
+    await delete_site_records(ctx, view, entity.aliases)
+    await entities.move_mfa_secrets(entity.id)
     return Response()
 
 

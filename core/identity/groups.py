@@ -10,6 +10,7 @@ import msgspec
 from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount, drop_later
 from holdfast.core.identity.directory import GROUP_ALIAS_TAKEN, Directory, default_name, new_id
+from holdfast.core.identity.letter_case import warn_of_other_case
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
 from holdfast.core.mounts.table import MountTable
@@ -221,14 +222,16 @@ async def _set_members(groups: Directory, group: Group, ids: Sequence[str]) -> N
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     group = await _find(ctx, groups)
-    if group is not None:
-        await effects.authorize(ctx, effects.DELETE_GROUP, group)
-        await leave_all(groups, group)
-        await groups.drop_group(group)
-        if group.type is GroupType.EXTERNAL:  # logins may be adding members concurrently
-            await drop_later(ctx, view, f"member/{group.id}")
-        else:
-            groups.drop_members(group.id, await groups.members(group.id, limit=2 * MEMBERS_MAX))
+    if group is None:
+        other = await groups.group_named(ctx.fields.get("name", ""), any_case=True)
+        return await warn_of_other_case(ctx, other, effects.DELETE_GROUP, "remains")
+    await effects.authorize(ctx, effects.DELETE_GROUP, group)
+    await leave_all(groups, group)
+    await groups.drop_group(group)
+    if group.type is GroupType.EXTERNAL:  # logins may be adding members concurrently
+        await drop_later(ctx, view, f"member/{group.id}")
+    else:
+        groups.drop_members(group.id, await groups.members(group.id, limit=2 * MEMBERS_MAX))
     return Response()
 
 

@@ -1,0 +1,41 @@
+"""A gRPC request that misses an entity or a group only by letter case never seems to have found it."""
+
+import pytest
+from support.node.audit_search import rule
+from support.node.core_node import CoreNode
+
+from holdfast.proto.errors import AlreadyExists, NotFound
+
+pytestmark = [pytest.mark.both_modes, pytest.mark.parametrize("kind", ["entity", "group"])]
+
+
+async def test_grpc_reports_the_other_case(kind: str, vault_mode: bool) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", f"identity/{kind}/name/Admins")
+    path = f"identity/{kind}/name/admins"
+    (deleted,) = (await node.respond("delete", path, lenient=False)).warnings
+    assert deleted.startswith(f'the {kind} "Admins" remains')
+    found = await node.respond("update", f"identity/lookup/{kind}", {"name": "admins"}, lenient=False)
+    assert found.data is None
+    assert '"Admins"' in found.warnings[0]
+    with pytest.raises(NotFound):
+        await node.ask("read", path, lenient=False)
+    with pytest.raises(AlreadyExists):
+        await node.ask("update", path, {"policies": "app"}, lenient=False)
+    for absent in ("name/other", "id/admins"):
+        assert not (await node.respond("delete", f"identity/{kind}/{absent}", lenient=False)).warnings
+    assert not (await node.respond("delete", path, lenient=True)).warnings
+    remaining = await node.ask("update", f"identity/lookup/{kind}", {"name": "Admins"})
+    assert (remaining is None) is vault_mode
+
+
+@pytest.mark.usefixtures("vault_mode")
+async def test_warning_omits_a_restricted_name(kind: str) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", f"identity/{kind}/name/Admins")
+    entity_id = (await node.ask("read", f"identity/{kind}/name/Admins"))["id"]
+    policy = rule("identity/*", "delete") + rule(f"identity/{kind}/id/{entity_id}", "deny")
+    await node.ask("update", "sys/policies/acl/app", {"policy": policy})
+    token = await node.token_by("auth/token/create", {"policies": "app"})
+    (warning,) = (await node.respond("delete", f"identity/{kind}/name/admins", token=token, lenient=False)).warnings
+    assert warning.startswith(f"another {kind} remains")
