@@ -200,8 +200,9 @@ test-exhaustive: vault-versions ## run the tests that CI omits: repetitions, ful
 		micromamba create -q -y -p "$(abspath $(VENV))/compose" -c conda-forge docker-compose
 	@$(PYTEST_BY_FILE) -m "exhaustive or hypothesis" --hypothesis-profile=many $(TESTS)
 
-test-vault-mode-off: dev ## run all tests of the engines and auth methods with Vault mode off
+test-vault-mode-off: dev ## run all tests of the engines, auth methods and third-party clients with Vault mode off
 	@HOLDFAST_TEST_VAULT_MODE=off $(PYTEST_BY_FILE) $(foreach suite,integration property unit,tests/$(suite)/engines tests/$(suite)/auth)
+	@HOLDFAST_TEST_VAULT_MODE=off $(PYTEST_BY_FILE) -m recommended_mode tests/integration/gateways
 
 test-image: wheels ## build the container image with buildah and run a node in it (root; DEBOOTSTRAP=1 pulls no base image)
 	@packaging/test-image
@@ -214,10 +215,11 @@ test-azure-clients: dev ## install Azure's Java and JavaScript SDKs and az, and 
 	@tests/clients/azure/install $(VENV)
 	@$(PYTEST) --no-skips --timeout 900 tests/azure_clients
 
-test-programs: dev ## install SOPS, Nomad and other tools, test them and the clients, and write their page (root; PROGRAMS="SOPS Nomad" selects some)
+test-programs: dev ## install SOPS, Nomad and other tools, test them and the clients in both modes, and write their page (root; PROGRAMS="SOPS Nomad" selects some)
 	@tests/clients/programs/install $(VENV)
 	@$(BUILD_RUST_CLIENT)
-	@PYTHONPATH=tests unshare --net sh -c 'ip link set lo up && exec $(BIN)/python -P -m support.programs $(PROGRAMS)'
+	@failed=0; for mode in on off; do HOLDFAST_TEST_VAULT_MODE=$$mode PYTHONPATH=tests unshare --net \
+		sh -c 'ip link set lo up && exec $(BIN)/python -P -m support.programs $(PROGRAMS)' || failed=1; done; exit $$failed
 
 test-systemd: dev ## run the production tutorial, an upgrade and its rollback under a real systemd (root, cgroup v1)
 	@$(PYTEST) --no-skips --timeout 1800 tests/systemd

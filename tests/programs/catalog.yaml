@@ -56,7 +56,7 @@ Vault's clients:
   - name: hvac (Python)
     covers: KV, policies, logins, response wrapping, namespaces and snapshots
     tests: [integration/gateways/vault/test_vault_hvac.py]
-    version: ls $VENV/lib/*/site-packages | grep ^hvac-
+    version: $VENV/bin/python -c 'from importlib.metadata import version; print(version("hvac"))'
   - name: HashiCorp's Go client
     covers: from initialization to sealing, through the loss of the leader
     tests: ["integration/gateways/vault/test_vault_clients.py::test_third_party_client_works_unchanged[go]"]
@@ -85,18 +85,18 @@ AWS and Azure clients:
   - name: AWS CLI
     covers: the `secretsmanager` commands
     tests: [integration/gateways/aws/test_aws_clients.py::test_aws_cli_commands_work_as_typed]
-    version: ls $VENV/lib/*/site-packages | grep ^awscli-
+    version: $VENV/bin/python -c 'from importlib.metadata import version; print(version("awscli"))'
   - name: boto3
     covers: secrets, version stages and rotation
     tests:
       - integration/gateways/aws/test_aws_clients.py::test_secret_round_trips_and_is_readable_through_vault_api
       - integration/gateways/aws/test_aws_clients.py::test_version_stages_move_as_documented
       - integration/gateways/aws/test_aws_clients.py::test_rotation_by_function_and_built_in_rotator
-    version: ls $VENV/lib/*/site-packages | grep ^boto3-[0-9]
+    version: $VENV/bin/python -c 'from importlib.metadata import version; print(version("boto3"))'
   - name: AWS caching client (Python)
     covers: refreshing a secret
     tests: [integration/gateways/aws/test_aws_clients.py::test_aws_caching_client_refreshes_secret]
-    version: ls $VENV/lib/*/site-packages | grep ^aws_secretsmanager_caching-
+    version: $VENV/bin/python -c 'from importlib.metadata import version; print(version("aws_secretsmanager_caching"))'
   - name: AWS SDK for JavaScript
     covers: writing and reading secrets
     tests: [integration/gateways/aws/test_aws_clients.py::test_the_sdk_for_javascript_works_unmodified]
@@ -106,7 +106,7 @@ AWS and Azure clients:
     tests:
       - integration/gateways/azure/test_azure_clients.py::test_secret_versions_and_attributes_are_readable_through_vault_api
       - integration/gateways/azure/test_azure_clients.py::test_a_deleted_secret_is_recovered_purged_and_restored
-    version: ls $VENV/lib/*/site-packages | grep ^azure_keyvault_secrets-
+    version: $VENV/bin/python -c 'from importlib.metadata import version; print(version("azure_keyvault_secrets"))'
   - name: Azure SDK for JavaScript
     covers: writing and reading secrets
     tests: [integration/gateways/azure/test_azure_clients.py::test_non_python_azure_sdk_works]

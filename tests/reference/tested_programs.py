@@ -8,7 +8,7 @@ INTRODUCTION = """\
 Each program below ran unmodified against real nodes. The tables are generated from those tests, which
 `make test-programs` repeats before each release. A program that was written for Vault needs three things:
 
-1. [Vault mode](vault-mode.md), in which Holdfast follows Vault where its own defaults differ. Many work without it too.
+1. [Vault mode](vault-mode.md), in which Holdfast uses Vault's rules and defaults. Many work without it too.
 2. The cluster's address and CA certificate, usually as `VAULT_ADDR` and `VAULT_CACERT`. OpenTofu's key provider reads
    `BAO_ADDR` and `BAO_CACERT`, and a Java program needs the certificate in its trust store.
 3. Its own [login](../auth-methods/README.md) or [orphan token](../concepts/tokens.md#hierarchy-and-revocation). A child

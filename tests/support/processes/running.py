@@ -43,6 +43,11 @@ with_leases = configured(plugins=["holdfast.core.plugin.conformance.leasing:Leas
 """The nodes load the engine "leasing", whose secrets come with leases."""
 
 
+def configure_test_mode(cluster: LocalCluster) -> None:
+    """For a cluster that a client initializes: it starts in the test's mode."""
+    configured(vault_mode=modes.is_vault_mode())(cluster)
+
+
 @dataclass
 class Running:
     """A cluster with its key shares and root token."""

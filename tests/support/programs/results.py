@@ -1,5 +1,8 @@
 """The catalog of tested programs, and the results that `make test-programs` recorded."""
 
+import re
+from typing import Self
+
 import msgspec
 import yaml
 from support.checkout import ROOT
@@ -19,12 +22,22 @@ class Program(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     sets_vault_mode: bool = False
     """Whether the tests turn on Vault mode without a marker."""
 
+    def has(self, node_id: str) -> bool:
+        """Return whether a test is one of the program's."""
+        return any(re.match(rf"tests/{re.escape(own)}(?!\w)", node_id) for own in self.tests)
+
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     tests: tuple[str, ...]
     passed: dict[str, bool]
     """Whether all tests passed, with Vault mode "on" and "off". A mode without tests is absent."""
+
+    def added_to(self, earlier: Self | None) -> Self:
+        """Keep the other mode's outcome, unless it is of another version or of other tests."""
+        if earlier is None or (earlier.version, earlier.tests) != (self.version, self.tests):
+            return self
+        return msgspec.structs.replace(self, passed=earlier.passed | self.passed)
 
 
 def load_catalog() -> dict[str, list[Program]]:

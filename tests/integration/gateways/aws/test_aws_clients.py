@@ -19,6 +19,8 @@ from support.pytest_plugins.prerequisites import require
 
 from holdfast.proto.errors import PermissionDenied
 
+pytestmark = pytest.mark.recommended_mode
+
 ROOT = Path(__file__).parents[4]
 TOKEN = "11111111-2222-3333-4444-555555555555"
 

@@ -27,6 +27,8 @@ from support.clients.azure_clients import AzureClients
 from support.processes.running import Running, eventually
 from support.pytest_plugins.prerequisites import require
 
+pytestmark = pytest.mark.recommended_mode
+
 POLICY = """
 path "secret/*" { capabilities = ["create", "read", "update", "delete", "list"] }
 path "transit/*" { capabilities = ["create", "read", "update", "delete", "list"] }

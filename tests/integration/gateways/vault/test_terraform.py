@@ -12,7 +12,11 @@ from cryptography import x509
 from support.processes.running import Running
 from support.pytest_plugins.prerequisites import require
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("terraform", "terraform-provider-vault")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.recommended_mode,
+    pytest.mark.requires("terraform", "terraform-provider-vault"),
+]
 
 ROOT = Path(__file__).parents[4]
 

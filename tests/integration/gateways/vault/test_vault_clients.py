@@ -12,10 +12,12 @@ from urllib.parse import urlsplit
 
 import pytest
 from support.processes.fork_server import extend_election_timeouts
-from support.processes.running import started_cluster, with_leases
+from support.processes.running import configure_test_mode, started_cluster, with_leases
 from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import LocalCluster
+
+pytestmark = pytest.mark.recommended_mode
 
 ROOT = Path(__file__).parents[4]
 
@@ -33,6 +35,7 @@ def test_third_party_client_works_unchanged(client: str) -> None:
 
     def prepare(cluster: LocalCluster) -> None:
         with_leases(cluster)
+        configure_test_mode(cluster)
         extend_election_timeouts(cluster.nodes)  # these clients may repeat a write after an election, or give up
 
     with started_cluster(prepare=prepare) as cluster:

@@ -14,10 +14,12 @@ from typing import IO, Any
 
 import pytest
 from support.processes.fork_server import extend_election_timeouts
-from support.processes.running import eventually, started_cluster, with_leases
+from support.processes.running import configure_test_mode, eventually, started_cluster, with_leases
 from support.servers.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster, free_ports
+
+pytestmark = pytest.mark.recommended_mode
 
 
 class Vault:
@@ -74,6 +76,7 @@ class Vault:
 def vault(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Vault]:
     def prepare(cluster: LocalCluster) -> None:
         with_leases(cluster)
+        configure_test_mode(cluster)
         extend_election_timeouts(cluster.nodes)  # these clients may repeat a write after an election, or give up
 
     with started_cluster(prepare=prepare) as cluster:

@@ -12,6 +12,8 @@ import pytest
 from support.processes.running import Running
 from support.pytest_plugins.prerequisites import require
 
+pytestmark = pytest.mark.recommended_mode
+
 Curl = Callable[..., tuple[int, str]]
 
 

@@ -9,9 +9,15 @@ import requests
 from hvac import exceptions
 from support.clients.hvac_clients import Once
 from support.processes.fork_server import extend_election_timeouts
-from support.processes.running import eventually, eventually_passes, started_cluster
+from support.processes.running import configure_test_mode, eventually, eventually_passes, started_cluster
+from support.pytest_plugins import modes
 
-pytestmark = pytest.mark.filterwarnings("ignore:The raise_on_deleted_version:DeprecationWarning")  # hvac's own patch
+from holdfast.client.local import LocalCluster
+
+pytestmark = [
+    pytest.mark.recommended_mode,
+    pytest.mark.filterwarnings("ignore:The raise_on_deleted_version:DeprecationWarning"),  # hvac's own patch
+]
 
 POLICY = 'path "secret/data/app/*" { capabilities = ["read"] }'
 
@@ -19,7 +25,12 @@ POLICY = 'path "secret/data/app/*" { capabilities = ["read"] }'
 @pytest.fixture(scope="module")
 def clients() -> Iterator[list[hvac.Client]]:
     """One client for each node, with the root token from initializing the first."""
-    with started_cluster(prepare=lambda cluster: extend_election_timeouts(cluster.nodes)) as cluster:
+
+    def prepare(cluster: LocalCluster) -> None:
+        configure_test_mode(cluster)
+        extend_election_timeouts(cluster.nodes)
+
+    with started_cluster(prepare=prepare) as cluster:
         session = requests.Session()
         session.auth, session.verify = Once(), str(cluster.ca_file.resolve())
         clients = [hvac.Client(url=f"https://{node.api_address}", session=session) for node in cluster.nodes]
@@ -30,6 +41,7 @@ def clients() -> Iterator[list[hvac.Client]]:
             assert not client.sys.submit_unseal_keys(made["keys"][:2])["sealed"]
             client.token = made["root_token"]
         eventually(lambda: _serves(clients[0]), "the cluster serves")
+        assert clients[0].read(modes.SETTING)["data"]["enabled"] is modes.is_vault_mode()
         yield clients
 
 
@@ -101,7 +113,7 @@ def test_kv_v2_versions(clients) -> None:
         two.list_secrets("")
 
 
-def test_engines_are_enabled_by_vault_type_names(clients) -> None:
+def test_engines_are_enabled_by_vault_type_names(clients, vault_mode: bool) -> None:
     client = clients[1]
     client.sys.enable_secrets_engine("kv", path="plain")
     client.secrets.kv.v1.create_or_update_secret("x", {"a": "1", "nothing": None}, mount_point="plain")
@@ -112,7 +124,8 @@ def test_engines_are_enabled_by_vault_type_names(clients) -> None:
     client.sys.tune_mount_configuration("versions", default_lease_ttl="10m")
     assert client.sys.read_mount_configuration("versions")["data"]["default_lease_ttl"] == 600
     mounts = client.sys.list_mounted_secrets_engines()["data"]
-    assert (mounts["plain/"]["options"], mounts["versions/"]["description"]) == ({"version": "1"}, "team's")
+    assert mounts["plain/"]["options"] == (None if vault_mode else {"version": "1"})
+    assert mounts["versions/"]["description"] == "team's"
     client.sys.disable_secrets_engine("versions")
     assert "versions/" not in client.sys.list_mounted_secrets_engines()["data"]
 
