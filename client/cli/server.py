@@ -42,7 +42,7 @@ from holdfast.client.system import require_unix
     "--dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token."
 )
 @click.option("--dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
-@click.option("--dev-vault-mode", is_flag=True, help="With -dev: start in Vault mode, which follows Vault exactly.")
+@click.option("--dev-vault-mode", is_flag=True, help="With -dev: start in Vault mode, which is recommended.")
 @click.option("--dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @click.option(
     "--dev-tls-cert-dir",

@@ -96,8 +96,13 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
     before = partial(_follows_vault, current)
     after = partial(_follows_vault, wanted)
     changes = [
-        {"subject": subject, "before": on if before(subject) else off, "after": on if after(subject) else off}
-        for subject, off, on in CHANGES
+        {
+            "subject": subject,
+            "before": on if before(subject) else off,
+            "after": on if after(subject) else off,
+            "apis": [api.value for api in apis],
+        }
+        for subject, off, on, apis in CHANGES
         if before(subject) != after(subject)
     ]
     if not ctx.data["dry_run"]:

@@ -3,18 +3,20 @@
 from collections.abc import Iterator
 
 from holdfast.core.mounts.vault_rights import VAULT_RIGHTS, Rights
-from holdfast.core.vault_mode.changes import AGENT, DATA, RESPONSES, RIGHTS
+from holdfast.core.vault_mode.changes import AGENT, DATA, RESPONSES, RIGHTS, Api, Change
 from reference.markdown import page, table
 
 INTRODUCTION = """\
-Vault mode is a cluster setting. With it, Holdfast follows Vault 1.21 where its own defaults differ. Holdfast's security
-restrictions hold in both modes. [Does my tool work?](tested-programs.md) lists the programs that are tested in each.
+Vault mode is the normal way to run a cluster: Holdfast then uses the rules and defaults of Vault 1.21. The tables give
+that behavior under "on", and what a cluster without the mode does instead under "off". Holdfast's security restrictions
+hold in both modes, and [some differences from Vault](vault-differences.md) remain.
+[Does my tool work?](tested-programs.md) lists the programs that are tested in each mode.
 
 | your situation | choice |
 |---|---|
+| you create a new cluster | turn it on |
 | you use policies, applications, Terraform or audit log parsers that were written for Vault | turn it on |
 | you imported a Vault or OpenBao snapshot | it is on; keep it on |
-| you use only Holdfast's own clients, or the AWS and Azure SDKs | either works |
 | the cluster is already in use without it | preview first: it changes [rights](#rights) and [data](#data) |
 
 ## Turn it on
@@ -27,20 +29,35 @@ holdfast operator vault-mode enable             # needs a root token and feature
 `operator init`, `status` and the UI's cluster page show the mode. If it would lift a denial, `policy why-denied`
 says so in a note and in `allowed_in_vault_mode`.
 
-It is off unless you choose it. A snapshot import turns it on. So do `vault_mode: true` in node.yaml, which
+A new cluster has it only if you choose it. A snapshot import turns it on. So do `vault_mode: true` in node.yaml, which
 `holdfastd config convert` writes, and `-dev-vault-mode`; both apply only when a new cluster is initialized. Secondaries
 follow their primary.
 
 An import from OpenBao also sets `strict_rules`: the rows "lists" and "templates" then stay off, as in OpenBao. To
 change that, run `holdfast write sys/config/vault-mode enabled=true strict_rules=false`.
-`omit_unset` controls the row `listing_visibility` in the same way. Add `dry_run=true` for a preview."""
+`omit_unset` controls the row `listing_visibility` in the same way. Add `dry_run=true` for a preview.
+
+## APIs
+Each row names the APIs that it covers. **For any other API, the mode does not change that behavior.**
+
+| API | clients |
+|---|---|
+| Vault | Vault's HTTP API: the `vault` command, Vault's libraries, Terraform and the web UI |
+| gRPC | the `holdfast` command and the Python SDK |
+| AWS, Azure | the clients of [AWS Secrets Manager](aws-secrets-manager.md) and [Azure Key Vault](azure-key-vault.md) |
+
+For example, `vault delete identity/group/name/admins` deletes the group `Admins`. With `holdfast`, the command deletes
+nothing, succeeds, and warns that `Admins` remains."""
+
+API_NAMES = {Api.VAULT: "Vault", Api.GRPC: "gRPC", Api.AWS: "AWS", Api.AZURE: "Azure"}
 
 SECTIONS = {
-    "## Rights\nWhat a caller may do, and whose credentials a mount uses. Rights change for every protocol.": RIGHTS,
-    "## Data\nWhat is stored, issued or audited. The audit log changes for every protocol.": DATA,
-    "## Responses\nStatuses and response formats change only on Vault's HTTP API.": RESPONSES,
-    "## Agent\nHow the [agent](agent.md) reads its configuration.": AGENT,
+    "## Rights\nWhat a caller may do, and whose credentials a mount uses.": RIGHTS,
+    "## Data\nWhat is stored, issued or audited.": DATA,
+    "## Responses\nStatuses and response formats.": RESPONSES,
 }
+
+AGENT_HEADING = "## Agent\nHow the [agent](agent.md) reads its configuration. These rows do not depend on an API."
 
 CAPABILITIES = """\
 ## Capabilities
@@ -52,9 +69,14 @@ def pages() -> dict[str, str]:
     """Return the page, by file name."""
     sections = []
     for heading, changes in SECTIONS.items():
-        sections += [heading, table(["subject", "off", "on"], map(list, changes))]
+        sections += [heading, table(["subject", "APIs", "off", "on"], map(_row, changes))]
+    sections += [AGENT_HEADING, table(["subject", "off", "on"], ([one.subject, one.off, one.on] for one in AGENT))]
     rights = table(["mount", "in Vault mode", "paths"], _rights())
     return {"vault-mode.md": page("Vault mode", INTRODUCTION, *sections, CAPABILITIES, rights)}
+
+
+def _row(change: Change) -> list[str]:
+    return [change.subject, ", ".join(API_NAMES[api] for api in change.apis), change.off, change.on]
 
 
 def _rights() -> Iterator[list[str]]:

@@ -16,7 +16,9 @@ _dry_run_option = click.option("--dry-run", is_flag=True, help="Only show what w
 
 @click.group("vault-mode", cls=Group, context_settings=SETTINGS)
 def vault_mode() -> None:
-    """Show or change whether the cluster follows Vault exactly.
+    """Show or change Vault mode, in which the cluster uses Vault's rules and defaults.
+
+    The mode is recommended. Many of its changes apply only to Vault's HTTP API, and some differences from Vault remain.
 
     \b
     Examples:
@@ -78,11 +80,16 @@ def _change(app: App, *, enabled: bool, dry_run: bool, yes: bool) -> None:
 
 
 def _describe_changes(data: Mapping[str, Any]) -> str:
-    changes = "".join(map("{subject}\n  before: {before}\n  after:  {after}\n".format_map, data["changes"]))
+    changes = "".join(map(_describe_change, data["changes"]))
     policies = "".join(map(_describe_policy, data["policies"]))
     return changes + (
         f"\nPolicies whose access changes:\n{policies}" if policies else "\nNo stored policy is affected.\n"
     )
+
+
+def _describe_change(change: Mapping[str, Any]) -> str:
+    apis = f"  APIs:   {', '.join(change['apis'])}\n" if change.get("apis") else ""
+    return "{subject}\n  before: {before}\n  after:  {after}\n".format_map(change) + apis
 
 
 def _describe_policy(impact: Mapping[str, str]) -> str:

@@ -193,11 +193,11 @@ async def test_token_endpoint_does_not_close_the_breaker_of_userinfo(
 
 
 @pytest.mark.mode_difference("OIDC UserInfo")
-async def test_userinfo_replaces_claims_in_vault_mode(vault: VaultServer, provider: Issuer, vault_mode: bool) -> None:
+async def test_userinfo_replaces_claims_in_vault_mode(vault: VaultServer, provider: Issuer, applies: bool) -> None:
     provider.userinfo = PROFILE
     ours, theirs = await browser_logins(vault, provider, MAPS_EMAIL | {"groups_claim": "groups"}, email="in-token")
     assert theirs["email"] == PROFILE["email"]
-    assert ours == (theirs if vault_mode else theirs | {"email": "in-token"})
+    assert ours == (theirs if applies else theirs | {"email": "in-token"})
 
 
 async def test_mapped_list_in_userinfo_does_not_reject_the_login(vault: VaultServer, provider: Issuer) -> None:

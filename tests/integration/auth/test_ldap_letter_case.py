@@ -42,20 +42,20 @@ async def test_member_uid_with_a_capital_letter(directory: Directory, name: str,
     assert (await log_in_and_renew(node, name))["policies"] == ["default", "ops"]
 
 
-@pytest.mark.mode_difference("LDAP letter case")
-async def test_token_has_the_typed_name(directory: Directory, vault_mode: bool) -> None:
+@pytest.mark.mode_difference("LDAP usernames")
+async def test_token_has_the_typed_name(directory: Directory, applies: bool) -> None:
     node = await ldap_node(directory, searches=False)
     await node.ask("update", "auth/ldap/users/bob", {"policies": "own"})
     auth = await log_in_and_renew(node, "BOB")
     assert auth["policies"] == ["default", "own"]
-    assert auth["metadata"] == {"username": "BOB" if vault_mode else "bob"}
+    assert auth["metadata"] == {"username": "BOB" if applies else "bob"}
 
 
 @pytest.mark.mode_difference("LDAP letter case")
-async def test_group_alias_in_another_case(directory: Directory, vault_mode: bool) -> None:
+async def test_group_alias_in_another_case(directory: Directory, applies: bool) -> None:
     node = await ldap_node(directory)
     group = await node.ask("update", "identity/group", {"type": "external", "policies": "ops"})
     accessor = (await node.ask("read", "sys/auth"))["ldap/"]["accessor"]
     alias = {"name": "OPS", "mount_accessor": accessor, "canonical_id": group["id"]}
     await node.ask("update", "identity/group-alias", alias)
-    assert (await log_in_and_renew(node, "bob"))["identity_policies"] == (["ops"] if vault_mode else None)
+    assert (await log_in_and_renew(node, "bob"))["identity_policies"] == (["ops"] if applies else None)

@@ -128,14 +128,14 @@ async def test_request_dry_run_explanation_and_capabilities_agree(vault_mode: bo
     ["", rule("auth/approle/role/*", '["deny"]'), rule(SECRET_ID.lower(), '["list"]')],
     ids=["alone", "overridden denial", "other capability"],
 )
-async def test_grant_with_capitals_suffices_in_vault_mode(vault_mode: bool, other: str) -> None:
+async def test_grant_with_capitals_suffices_in_vault_mode(vault_mode: bool, applies: bool, other: str) -> None:
     node = await start(vault_mode)
     await node.ask("update", "auth/approle/role/BillingApp")
     token = await token_with(node, rule(SECRET_ID, '["update"]') + other)
     listed = await node.ask("update", "sys/capabilities", {"token": token, "path": SECRET_ID, "sources": True})
     preview = await node.ask("update", SETTING, {"enabled": not vault_mode, "dry_run": True})
     assert "letter case" in str(preview["policies"])
-    if vault_mode:
+    if applies:
         assert listed["capabilities"] == ["update"]
         assert (await node.ask("update", SECRET_ID, token=token))["secret_id"]
     else:

@@ -188,6 +188,8 @@ class CoreNode:
         """Build a request, by default with the root token."""
         more.setdefault("token", self.token)
         more.setdefault("lenient", modes.is_vault_mode())
+        if (api := modes.current_api()) is not None:
+            more["lenient"] = api == "vault"
         return Request(operation=Operation(operation), path=path, data=data or {}, **more)
 
     async def respond(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:

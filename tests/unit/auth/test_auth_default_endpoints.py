@@ -126,13 +126,13 @@ async def test_a_client_can_choose_only_a_region_of_sts(hosts: list[str], region
 
 
 @pytest.mark.mode_difference("AWS logins")
-async def test_aws_uses_the_nodes_credentials_only_in_vault_mode(hosts: list[str], vault_mode: bool) -> None:
+async def test_aws_uses_the_nodes_credentials_only_in_vault_mode(hosts: list[str], applies: bool) -> None:
     os.environ.update(AWS_ACCESS_KEY_ID="node", AWS_SECRET_ACCESS_KEY="node")
     node, role = await mounted(AwsMethod(), {}), {"bound_iam_principal_arn": ROLE_ARN}
     with (
         pytest.raises(Unavailable)
-        if vault_mode
+        if applies
         else pytest.raises(InvalidArgument, match="write access_key and secret_key")
     ):
         await node.ask("update", "auth/cloud/role/web", role)
-    assert hosts == (["iam.amazonaws.com"] if vault_mode else [])
+    assert hosts == (["iam.amazonaws.com"] if applies else [])

@@ -200,9 +200,9 @@ async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypat
 
 
 @pytest.mark.mode_difference("Kubernetes API server")
-async def test_invalid_host_url_is_reported_and_fails_logins(vault_mode: bool) -> None:
+async def test_invalid_host_url_is_reported_and_fails_logins(applies: bool) -> None:
     node = await node_with("kubernetes.invalid")
     await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
     assert await findings(node) == [("auth/kubernetes/config", "warn")]
-    with pytest.raises(Unauthenticated if vault_mode else Unavailable):
-        await node.auth("auth/kubernetes/login", {"role": "web", "jwt": "a.b.c"}, token="", lenient=True)
+    with pytest.raises(Unauthenticated if applies else Unavailable):
+        await node.auth("auth/kubernetes/login", {"role": "web", "jwt": "a.b.c"}, token="")

@@ -32,22 +32,22 @@ async def test_mounts_are_listed_without_a_token_only_in_vault_mode() -> None:
 
 
 @pytest.mark.mode_difference("quota settings", "reported settings")
-async def test_settings_read_back_as_in_vault_only_in_vault_mode(vault_mode: bool) -> None:
+async def test_settings_read_back_as_in_vault_only_in_vault_mode(applies: bool) -> None:
     node = await CoreNode().bootstrap()
 
     async def configure(path: str, /, **data: Any) -> Any:
-        await node.ask("update", path, data, lenient=True)
-        return await node.ask("read", path, lenient=True)
+        await node.ask("update", path, data)
+        return await node.ask("read", path)
 
     await configure("sys/quotas/config", enable_rate_limit_audit_logging=True)
     config = await configure("sys/quotas/config", rate_limit_exempt_paths=["a"])
-    assert config["enable_rate_limit_audit_logging"] is not vault_mode
+    assert config["enable_rate_limit_audit_logging"] is not applies
     quota = await configure("sys/quotas/rate-limit/a", rate=5, path="secret")
-    assert quota["path"] == ("secret/" if vault_mode else "secret")
+    assert quota["path"] == ("secret/" if applies else "secret")
     await node.ask("update", "sys/auth/userpass")
     tuning = await configure("sys/auth/userpass/tune", max_lease_ttl=60, user_lockout_config={"lockout_threshold": 3})
     reported = tuning["default_lease_ttl"] > 60, "options" not in tuning, tuning["user_lockout_duration"] == 0
-    assert reported == (vault_mode,) * 3
+    assert reported == (applies,) * 3
 
 
 async def test_entities_are_counted_in_all_namespaces() -> None:

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.both_modes
 
 
 class VaultClient:
-    """Sends requests as Vault's API does."""
+    """Sends requests as Vault's API does, unless the test probes another."""
 
     def __init__(self, node: CoreNode) -> None:
         self.node = node
@@ -38,78 +38,84 @@ class VaultClient:
 
 async def mount(kind: str) -> VaultClient:
     api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine(), LdapEngine(), GcpEngine()]).bootstrap())
-    await api.write("sys/mounts/m", type=kind)
+    kind, _, version = kind.partition("-v")
+    await api.write("sys/mounts/m", type=kind, **({"options": {"version": version}} if version else {}))
     if kind == "pki":
         await api.write("m/root/generate/internal", common_name="Root", key_type="ec", issuer_name="root")
     return api
 
 
 @pytest.mark.mode_difference("PKI certificates")
-async def test_vault_mode_certificate_contents(vault_mode: bool) -> None:
+async def test_vault_mode_certificate_contents(applies: bool) -> None:
     api = await mount("pki")
     verbatim = parsed(await api.write("m/sign-verbatim", csr=request("a.test"), ttl="1h", signature_bits=512))
-    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == vault_mode
-    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if vault_mode else "sha512")
-    await api.write("m/roles/r", allow_any_name=True, key_type="ec", allowed_other_sans="*", not_before_duration=0)
+    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == applies
+    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if applies else "sha512")
+    await api.write("m/roles/r", allow_any_name=True, key_type="ec", allowed_other_sans="*")
     signed = parsed(await api.write("m/sign/r", csr=request("a.test"), ttl="1h", other_sans="1.2.3;UTF8:other"))
-    assert (b"other" in signed.tbs_certificate_bytes) == vault_mode
-    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if vault_mode else 3600)
+    assert (b"other" in signed.tbs_certificate_bytes) == applies
+
+
+@pytest.mark.mode_difference("PKI backdating")
+async def test_role_without_backdating(applies: bool) -> None:
+    api = await mount("pki")
+    await api.write("m/roles/r", allow_any_name=True, key_type="ec", not_before_duration=0)
+    signed = parsed(await api.write("m/sign/r", csr=request("a.test"), ttl="1h"))
+    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if applies else 3600)
 
 
 @pytest.mark.mode_difference("PKI roles")
-async def test_vault_mode_role_defaults(vault_mode: bool) -> None:
+async def test_vault_mode_role_defaults(applies: bool) -> None:
     api = await mount("pki")
     await api.write("m/roles/r", serial_number_source="json")
     role = await api.write("m/roles/r", cn_validations=[], issuer_ref="later")
-    expected = (["email", "hostname"], 256, "json-csr") if vault_mode else ([], 0, "json")
+    expected = (["email", "hostname"], 256, "json-csr") if applies else ([], 0, "json")
     assert (role["cn_validations"], role["signature_bits"], role["serial_number_source"]) == expected
 
 
 @pytest.mark.mode_difference("PKI issuers", "PKI responses")
-async def test_vault_mode_issuer_responses(vault_mode: bool) -> None:
+async def test_vault_mode_issuer_responses(applies: bool) -> None:
     api = await mount("pki")
-    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == (
-        "ECDSAWithSHA256" if vault_mode else ""
-    )
-    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == vault_mode
-    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == vault_mode
-    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == vault_mode
+    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == ("ECDSAWithSHA256" if applies else "")
+    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == applies
+    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == applies
+    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == applies
     for path in ("issuer/absent/pem", "key/absent"):
-        with pytest.raises(InvalidArgument if vault_mode else NotFound, match="unable to find PKI"):
+        with pytest.raises(InvalidArgument if applies else NotFound, match="unable to find PKI"):
             await api.read(f"m/{path}")
     assert (await api.send("patch", "m/issuer/root", usage="crl-signing")).data["issuer_name"] == "root"
-    assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if vault_mode else "root")
+    assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if applies else "root")
 
 
 @pytest.mark.mode_difference("SSH CA")
-async def test_vault_mode_ssh_public_key(vault_mode: bool) -> None:
+async def test_vault_mode_ssh_public_key(applies: bool) -> None:
     api, private = await mount("ssh"), keys.new_key("ed25519", 0)
     written = f"{keys.public_of(private)} ca@example.test\n"
-    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == vault_mode
+    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == applies
     assert (await api.read("m/config/ca"))["public_key"] == written
-    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == vault_mode
+    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == applies
     await api.send("delete", "m/config/ca")
-    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == vault_mode
+    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == applies
 
 
 @pytest.mark.mode_difference("SSH certificates")
-async def test_ssh_default_signature(vault_mode: bool) -> None:
+async def test_ssh_default_signature(applies: bool) -> None:
     api = await mount("ssh")
     await api.write("m/config/ca", key_bits=2048)
     await api.write("m/roles/r", key_type="ca", allow_user_certificates=True, allow_empty_principals=True)
     signed = base64.b64decode((await api.write("m/issue/r", key_type="ed25519"))["signed_key"].split()[1])
-    assert (b"rsa-sha2-256" if vault_mode else b"rsa-sha2-512") in signed
+    assert (b"rsa-sha2-256" if applies else b"rsa-sha2-512") in signed
 
 
 @pytest.mark.mode_difference("KV version 1")
-async def test_kv_refresh_interval(vault_mode: bool) -> None:
-    api = await mount("kv")
+async def test_kv_refresh_interval(applies: bool) -> None:
+    api = await mount("kv-v1")
     await api.write("m/a", key="value")
-    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if vault_mode else 0)
+    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if applies else 0)
 
 
 @pytest.mark.mode_difference("KV settings")
-async def test_kv_settings_and_authors(vault_mode: bool) -> None:
+async def test_kv_settings_and_authors(applies: bool) -> None:
     api = await mount("kv-v2")
     await api.write("m/config", max_versions=3, delete_version_after="1h")
     await api.write("m/metadata/a", max_versions=1, delete_version_after="48h")
@@ -118,9 +124,9 @@ async def test_kv_settings_and_authors(vault_mode: bool) -> None:
         await api.node.ask("update", "m/data/a", {"data": {"key": number}}, token=token)
     versions = (await api.read("m/metadata/a"))["versions"]
     authors = [version.get("created_by", {}).get("actor") for version in versions.values()]
-    assert authors == (["token-n17", "token-n18", "token-n19"] if vault_mode else ["token-n19"])
+    assert authors == (["token-n17", "token-n18", "token-n19"] if applies else ["token-n19"])
     api.node.time += 7200
-    assert ((await api.read("m/data/a"))["data"] is None) == vault_mode
+    assert ((await api.read("m/data/a"))["data"] is None) == applies
 
 
 async def test_kv_retains_no_more_than_the_limit(vault_mode: bool, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -134,9 +140,9 @@ async def test_kv_retains_no_more_than_the_limit(vault_mode: bool, monkeypatch: 
 
 
 @pytest.mark.mode_difference("internal errors")
-async def test_deleting_a_missing_ldap_static_role(vault_mode: bool) -> None:
+async def test_deleting_a_missing_ldap_static_role(applies: bool) -> None:
     api = await mount("ldap")
-    with pytest.raises(FailedPrecondition, match="queue is empty") if vault_mode else nullcontext():
+    with pytest.raises(FailedPrecondition, match="queue is empty") if applies else nullcontext():
         await api.send("delete", "m/static-role/absent")
 
 
@@ -145,17 +151,17 @@ async def test_deleting_a_missing_ldap_static_role(vault_mode: bool) -> None:
     ("operation", "path"),
     [("update", "a/b"), ("read", "a/b/status"), ("update", "a/b/check-out"), ("update", "manage/a/b/check-in")],
 )
-async def test_ldap_library_names_with_slashes(vault_mode: bool, operation: str, path: str) -> None:
+async def test_ldap_library_names_with_slashes(applies: bool, operation: str, path: str) -> None:
     api = await mount("ldap")
     with pytest.raises(
-        InvalidArgument if vault_mode else NotFound, match="unknown library|is missing" if vault_mode else "Vault mode"
+        InvalidArgument if applies else NotFound, match="unknown library|is missing" if applies else "Vault mode"
     ):
         await api.send(operation, f"m/library/{path}")
 
 
 @pytest.mark.mode_difference("Google Cloud and Azure credentials")
 async def test_gcp_uses_the_nodes_identity_only_for_googles_endpoint(
-    vault_mode: bool, monkeypatch: pytest.MonkeyPatch
+    applies: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = []
 
@@ -168,9 +174,9 @@ async def test_gcp_uses_the_nodes_identity_only_for_googles_endpoint(
     monkeypatch.setattr(http.Connection, "request", request)
     api = await mount("gcp")
     await api.write("m/impersonated-account/app", service_account_email="app@shop.iam.gserviceaccount.com")
-    with nullcontext() if vault_mode else pytest.raises(FailedPrecondition, match="no credentials"):
+    with nullcontext() if applies else pytest.raises(FailedPrecondition, match="no credentials"):
         assert (await api.read("m/impersonated-account/app/token"))["token"] == "app"
     await api.write("m/config", endpoint="https://{service}.other.test")
     with pytest.raises(FailedPrecondition, match="no credentials"):
         await api.read("m/impersonated-account/app/token")
-    assert sent == (["Google", "Bearer node"] if vault_mode else [])
+    assert sent == (["Google", "Bearer node"] if applies else [])

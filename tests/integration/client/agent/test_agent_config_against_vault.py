@@ -243,7 +243,7 @@ def test_settings_behave_as_in_vault_agent(
     assert scenario(Agent(command, cluster, tmp_path)) == EXPECTED[scenario]
 
 
-@pytest.mark.mode_difference("agent's address", "agent's templates")
+@pytest.mark.mode_difference("agent's address", "agent's templates", through=())
 def test_mode_selects_the_address_and_the_effect_of_a_failed_command(
     cluster: Running, tmp_path: Path, vault_mode: bool
 ) -> None:

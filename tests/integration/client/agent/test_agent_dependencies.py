@@ -141,7 +141,7 @@ def test_renewal_at_an_unreachable_database_is_retried(running: Running, databas
         assert secrets.secret("outage/creds/failing")["Data"] == login
 
 
-@pytest.mark.mode_difference("agent's deleted secrets")
+@pytest.mark.mode_difference("agent's deleted secrets", through=())
 def test_deleted_and_denied_secrets_are_reported(running: Running, tmp_path: Path, vault_mode: bool) -> None:
     names = ("deleted", "denied", "healthy")
     (port,) = free_ports(1)

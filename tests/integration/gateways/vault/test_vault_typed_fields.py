@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import closing
-from typing import Any
 
 import pytest
 from support.processes.running import Running, configured, own_cluster, running_cluster
@@ -36,13 +35,3 @@ def test_gauges_are_rounded_on_request() -> None:
     settings = configured(telemetry={"integer_gauges": True})
     with running_cluster(1, settings) as running, closing(Api.of_cluster(running)) as api:
         assert {type(gauge["Value"]) for gauge in api.call("GET", "sys/metrics")["Gauges"]} == {int}
-
-
-@pytest.mark.mode_difference("`listing_visibility`")
-def test_unset_listing_visibility(api: Api, vault_mode: bool) -> None:
-    mounts: list[dict[str, Any]] = [*api.read("sys/mounts").values(), *api.read("sys/auth").values()]
-    mounts += map(api.read, ("sys/mounts/secret", "sys/auth/token", "sys/internal/ui/mounts/secret"))
-    mounts += api.read("sys/internal/ui/mounts")["secret"].values()
-    settings = [mount["config"] for mount in mounts]
-    settings += map(api.read, ("sys/mounts/secret/tune", "sys/auth/token/tune"))
-    assert {one.get("listing_visibility") for one in settings} == {None if vault_mode else ""}

@@ -434,9 +434,9 @@ async def test_corrupt_record_is_not_a_login_failure() -> None:
 
 
 @pytest.mark.mode_difference("`local_secret_ids`")
-async def test_only_a_new_role_can_set_local_secret_ids(vault_mode: bool) -> None:
+async def test_only_a_new_role_can_set_local_secret_ids(applies: bool) -> None:
     node = await started(local_secret_ids=True)
-    with pytest.raises(InvalidArgument, match="during role creation") if vault_mode else nullcontext():
+    with pytest.raises(InvalidArgument, match="during role creation") if applies else nullcontext():
         await node.ask("update", "auth/approle/role/web", {"local_secret_ids": True, "token_ttl": 60})
     with pytest.raises(InvalidArgument, match="during role creation"):
         await node.ask("update", "auth/approle/role/web", {"local_secret_ids": False})
@@ -456,11 +456,11 @@ async def test_login_uses_effective_policies_and_sets_custom_metadata_once() -> 
 
 
 @pytest.mark.mode_difference("Alias metadata")
-async def test_secret_id_metadata_reaches_the_alias_only_in_vault_mode(vault_mode: bool) -> None:
+async def test_secret_id_metadata_reaches_the_alias_only_in_vault_mode(applies: bool) -> None:
     node = await started()
     auth = await login(node, (await secret_id(node, {"metadata": {"host": "a"}}))["secret_id"])
     (alias,) = (await node.ask("read", f"identity/entity/id/{auth['entity_id']}"))["aliases"]
-    assert alias["metadata"] == {"role_name": "web"} | ({"host": "a"} if vault_mode else {})
+    assert alias["metadata"] == {"role_name": "web"} | ({"host": "a"} if applies else {})
 
 
 async def test_a_secret_id_with_a_trailing_newline_can_be_destroyed() -> None:

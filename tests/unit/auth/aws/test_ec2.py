@@ -248,14 +248,14 @@ def test_sts_and_iam_have_their_own_signing_regions(settings: dict[str, Any], st
 
 @pytest.mark.mode_difference("EC2 identity documents")
 async def test_only_vault_mode_trusts_the_built_in_certificates(
-    aws: SimpleNamespace, monkeypatch: pytest.MonkeyPatch, vault_mode: bool
+    aws: SimpleNamespace, monkeypatch: pytest.MonkeyPatch, applies: bool
 ) -> None:
     trusted = list[str]()
     monkeypatch.setattr(documents, "verify_document", lambda _, pems: trusted.extend(pems) or aws.document)
     node = await node_with(EC2)
     await login(node)
     subjects = [x509.load_pem_x509_certificate(pem.encode()).subject.rfc4514_string() for pem in trusted]
-    assert len(subjects) == (41 if vault_mode else 0)
+    assert len(subjects) == (41 if applies else 0)
     assert all("O=Amazon" in subject and "Root CA" not in subject for subject in subjects)
 
 

@@ -31,7 +31,9 @@ def responses(path: Path) -> list[dict[str, Any]]:
 
 
 @pytest.mark.mode_difference("audit entries")
-async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(tmp_path: Path, vault_mode: bool) -> None:
+async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(
+    tmp_path: Path, vault_mode: bool, is_covered: bool
+) -> None:
     node = await audited_node(tmp_path, vault_mode=vault_mode)
     auth = await node.create_token("reader", meta={"job": "deploy"})
     token, start = auth["client_token"], node.now
@@ -54,7 +56,7 @@ async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(tm
             denied["error"],
         ) == (
             ("create", {"job": "deploy"}, True, "secret/metadata/", None, "permission denied")
-            if enabled
+            if enabled and is_covered
             else ("update", None, False, "secret/metadata", "NOT_FOUND", "PERMISSION_DENIED")
         )
     for conditions in (
@@ -121,14 +123,14 @@ async def test_line_options_apply_to_their_device_only(tmp_path: Path, vault_mod
 
 
 @pytest.mark.mode_difference("audit devices")
-async def test_device_reads_back_as_written_in_vault_mode(tmp_path: Path, vault_mode: bool) -> None:
+async def test_device_reads_back_as_written_in_vault_mode(tmp_path: Path, vault_mode: bool, applies: bool) -> None:
     node = await audited_node(tmp_path, vault_mode=vault_mode)
     await node.ask("update", "sys/audit/old", {"type": "file", "options": {"path": str(tmp_path / "old")}})
-    device = (await node.ask("read", "sys/audit", lenient=True))["old/"]
-    assert (list(device["options"]), device["local"]) == ((["path"], False) if vault_mode else (["file_path"], True))
+    device = (await node.ask("read", "sys/audit"))["old/"]
+    assert (list(device["options"]), device["local"]) == ((["path"], False) if applies else (["file_path"], True))
     misspelled = {"type": "file", "options": {"file_path": str(tmp_path / "new"), "rotate": "1"}}
-    request = node.request("update", "sys/audit/new", misspelled, lenient=True)
-    if vault_mode:
+    request = node.request("update", "sys/audit/new", misspelled)
+    if applies:
         assert "no option rotate" in (await node.core.handle(request)).warnings[0]
     else:
         with pytest.raises(InvalidArgument, match="no such option"):

@@ -147,46 +147,47 @@ async def test_an_identity_token_is_active_from_its_nbf(offset: str, active: boo
 
 
 @pytest.mark.mode_difference("OIDC providers")
-async def test_a_provider_uses_the_configured_issuer_only_without_vault_mode(vault_mode: bool) -> None:
+async def test_a_provider_uses_the_configured_issuer_only_without_vault_mode(applies: bool) -> None:
     node = await CoreNode(api_url="https://node.example.test").bootstrap()
     await node.ask("update", "identity/oidc/config", {"issuer": "https://id.example.test"})
     issuer = (await node.ask("read", "identity/oidc/provider/default"))["issuer"]
-    assert issuer == f"https://{'node' if vault_mode else 'id'}.example.test/v1/identity/oidc/provider/default"
+    assert issuer == f"https://{'node' if applies else 'id'}.example.test/v1/identity/oidc/provider/default"
 
 
 @pytest.mark.mode_difference(
     "omitted token", "renewal without an increment", "token responses", "entities, groups and aliases", "OIDC issuers"
 )
-@pytest.mark.parametrize("lenient", [False, True])
-async def test_responses_change_only_on_vaults_api_in_vault_mode(vault_mode: bool, lenient: bool) -> None:
-    node, like_vault = await CoreNode().bootstrap(), vault_mode and lenient
+async def test_responses_change_only_on_vaults_api_in_vault_mode(applies: bool) -> None:
+    node = await CoreNode().bootstrap()
 
     async def send(path: str, operation: str = "update", /, **data: Any) -> Response:
-        return await node.core.handle(node.request(operation, path, data, lenient=lenient))
+        return await node.core.handle(node.request(operation, path, data))
 
     token = await node.token_by("auth/token/create", {"policies": "default", "ttl": "1h", "num_uses": 5})
-    assert ("last_renewal_time" in (await send("auth/token/lookup", token=token)).data) is not like_vault
+    assert ("last_renewal_time" in (await send("auth/token/lookup", token=token)).data) is not applies
     await node.auth("auth/token/renew-self", {"increment": "3h"}, token=token)
     auth = (await send("auth/token/renew", token=token)).auth
-    assert (round(auth["lease_duration"] / 3600), auth["num_uses"]) == ((3, 5) if like_vault else (1, 4))
-    await send("auth/token/roles/r", allowed_policies="a", token_period=60)
-    assert (await send("auth/token/roles/r", "read")).data["period"] == (0 if like_vault else 60)
-    with pytest.raises(InvalidArgument if like_vault else PermissionDenied):
+    assert (round(auth["lease_duration"] / 3600), auth["num_uses"]) == ((3, 5) if applies else (1, 4))
+    await send("auth/token/roles/r", allowed_policies="a", token_period=60, token_bound_cidrs="10.1.0.1/32")
+    bound = await send("auth/token/lookup", token=(await send("auth/token/create/r")).auth["client_token"])
+    assert bound.data["bound_cidrs"] == ["10.1.0.1" if applies else "10.1.0.1/32"]
+    assert (await send("auth/token/roles/r", "read")).data["period"] == (0 if applies else 60)
+    with pytest.raises(InvalidArgument if applies else PermissionDenied):
         await send("auth/token/create/r", policies="b")
-    assert ((await send("auth/token/tidy")).status == 202) is like_vault
-    assert bool((await send("identity/oidc/config", issuer="https://id.example.test")).warnings) is like_vault
+    assert ((await send("auth/token/tidy")).status == 202) is applies
+    assert bool((await send("identity/oidc/config", issuer="https://id.example.test")).warnings) is applies
 
     alias = {"name": "ops", "mount_accessor": (await node.ask("read", "sys/auth/token"))["accessor"]}
     for kind in ("entity/name/Ann", "group/name/Ops", "entity-alias"):
         written = [await send(f"identity/{kind}", **(alias if "alias" in kind else {})) for _ in range(2)]
-        assert [one.data is None for one in written] == [False, like_vault]
+        assert [one.data is None for one in written] == [False, applies]
     for path in ("auth/token/lookup", "identity/oidc/introspect"):
-        with nullcontext() if like_vault else pytest.raises(InvalidArgument, match="token is missing"):
+        with nullcontext() if applies else pytest.raises(InvalidArgument, match="token is missing"):
             await send(path)
     await send("identity/group-alias", **alias)
-    with nullcontext() if like_vault else pytest.raises(NotFound):
+    with nullcontext() if applies else pytest.raises(NotFound):
         await send("identity/entity/name/ann", "read")
-    with pytest.raises(AlreadyExists) if like_vault else nullcontext():
+    with pytest.raises(AlreadyExists) if applies else nullcontext():
         await send("identity/group-alias", **alias)
 
 

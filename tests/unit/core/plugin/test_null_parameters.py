@@ -36,17 +36,13 @@ async def test_null_clears_only_on_vaults_api_in_vault_mode(
 
 
 @pytest.mark.mode_difference("null")
-@pytest.mark.parametrize("vault_api", [False, True])
-async def test_null_in_an_action_counts_as_omitted_except_on_vaults_api_in_vault_mode(
-    vault_mode: bool, vault_api: bool
-) -> None:
+async def test_null_in_an_action_counts_as_omitted_except_on_vaults_api_in_vault_mode(applies: bool) -> None:
     node = await CoreNode().bootstrap()
-    like_vault = vault_mode and vault_api
-    auth = await node.auth("auth/token/create", {"policies": ["app"], "renewable": None}, lenient=vault_api)
-    assert auth["renewable"] is not like_vault
-    with pytest.raises(InvalidArgument, match="bytes must not be null") if like_vault else nullcontext():
-        await write(node, "sys/tools/random", {"bytes": None}, vault_api=vault_api)
-    await write(node, "sys/tools/random/8", {"bytes": None, "source": None}, vault_api=vault_api)
+    auth = await node.auth("auth/token/create", {"policies": ["app"], "renewable": None})
+    assert auth["renewable"] is not applies
+    with pytest.raises(InvalidArgument, match="bytes must not be null") if applies else nullcontext():
+        await write(node, "sys/tools/random", {"bytes": None})
+    await write(node, "sys/tools/random/8", {"bytes": None, "source": None})
 
 
 async def test_a_fraction_becomes_a_string_with_its_spelling() -> None:

@@ -31,12 +31,13 @@ class Case(NamedTuple):
 CASES = {
     "child": Case("create", {}, {}, "bound_cidrs", NETWORK, NETWORK),
     "role": Case("create/job", {}, {}, "bound_cidrs", NETWORK, None),
-    "bound role": Case("create/job", {"bound_cidrs": "10.1.0.1/32"}, {}, "bound_cidrs", ["10.1.0.1/32"], ["10.1.0.1"]),
+    "bound role": Case(
+        "create/job", {"bound_cidrs": "10.1.0.0/24"}, {}, "bound_cidrs", ["10.1.0.0/24"], ["10.1.0.0/24"]
+    ),
     "orphan": Case("create-orphan", {}, {}, "bound_cidrs", NETWORK, None),
     "no_parent": Case("create", {}, {"no_parent": True}, "bound_cidrs", NETWORK, None),
     "no_parent with a role": Case("create/job", {}, {"no_parent": True}, "orphan", off=True, on=False),
     "two periods": Case("create/job", {"token_period": "2h"}, {"period": "1h"}, "ttl", 2 * HOUR, HOUR),
-    "long period": Case("create", {}, {"period": "800h"}, "ttl", 800 * HOUR, 768 * HOUR),
     "forced type": Case("create/job", {"token_type": "service"}, {"type": "batch"}, "type", REJECTED, "service"),
     "role's limit": Case("create/job", {"token_period": "1h"}, {"type": "batch"}, "type", REJECTED, "batch"),
     "request's limit": Case("create/job", {}, {"type": "batch", "num_uses": 1}, "type", REJECTED, REJECTED),
@@ -60,7 +61,7 @@ async def node_with_creator(role: dict[str, Any]) -> tuple[CoreNode, dict[str, A
     "CIDRs of created tokens", "token roles", "default policy of created tokens", "created tokens"
 )
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_created_token_follows_the_mode(case: Case, vault_mode: bool) -> None:
+def test_created_token_follows_the_mode(case: Case, applies: bool) -> None:
     async def create() -> Any:
         node, creator = await node_with_creator(case.role)
         try:
@@ -69,7 +70,7 @@ def test_created_token_follows_the_mode(case: Case, vault_mode: bool) -> None:
             return REJECTED
         return (await node.ask("update", "auth/token/lookup", {"token": token})).get(case.field)
 
-    assert asyncio.run(create()) == (case.on if vault_mode else case.off)
+    assert asyncio.run(create()) == (case.on if applies else case.off)
 
 
 @pytest.mark.vault_mode(True)
@@ -83,13 +84,13 @@ def test_ignored_setting_causes_a_warning(name: str, remedy: str) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.both_modes
-def test_renewal_with_a_period_above_the_maximum(vault_mode: bool) -> None:
+@pytest.mark.mode_difference("token periods")
+def test_period_above_the_maximum(applies: bool) -> None:
     async def main() -> None:
         node = await CoreNode().bootstrap()
-        token = await node.token_by("auth/token/create", {"period": "800h"})
-        renewed = await node.auth("auth/token/renew", {"token": token})
-        assert renewed["lease_duration"] == (768 if vault_mode else 800) * HOUR
+        created = await node.auth("auth/token/create", {"period": "800h"})
+        renewed = await node.auth("auth/token/renew", {"token": created["client_token"]})
+        assert created["lease_duration"] == renewed["lease_duration"] == (768 if applies else 800) * HOUR
 
     asyncio.run(main())
 

@@ -53,7 +53,7 @@ async def is_allowed(node: CoreNode, token: str, operation: str, path: str, data
     ids=["list widens", "list narrows", "template", "sudo"],
 )
 async def test_vault_mode_change_applies_immediately_everywhere(
-    policy: str, operation: str, path: str, in_vault_mode: bool, vault_mode: bool
+    policy: str, operation: str, path: str, in_vault_mode: bool, vault_mode: bool, is_covered: bool
 ) -> None:
     async with audited_node(None) as node:
         for name in ("a/key", "group/app/key"):
@@ -61,7 +61,7 @@ async def test_vault_mode_change_applies_immediately_everywhere(
         auth = await log_in(node, policy)
         token, query = auth["client_token"], {"path": path, "operation": operation}
         for enabled in (not vault_mode, vault_mode, not vault_mode):
-            expected = enabled is in_vault_mode
+            expected = (enabled and is_covered) is in_vault_mode
             preview = await node.ask("update", MODE, {"enabled": enabled, "dry_run": True})
             named = [(one["policy"], one["access"]) for one in preview["policies"]]
             assert named == [("app", "widens" if expected else "narrows")]
@@ -97,18 +97,18 @@ def all_plugins() -> CoreNode:
 
 
 @pytest.mark.mode_difference("create and update")
-async def test_vault_mode_changes_create_and_update_authorization(vault_mode: bool) -> None:
+async def test_vault_mode_changes_create_and_update_authorization(applies: bool) -> None:
     node = await all_plugins().bootstrap()
     await node.ask("update", "sys/mounts/database", {"type": "database"})
     await node.ask("update", "sys/policies/acl/editor", {"policy": rule("*", "update")})
     token = await node.token_by("auth/token/create", {"policies": "editor"})
-    assert await is_allowed(node, token, "update", "sys/policies/acl/new", {"policy": "# empty"}) is vault_mode
+    assert await is_allowed(node, token, "update", "sys/policies/acl/new", {"policy": "# empty"}) is applies
     role = "update", "database/roles/new", {"db_name": "a", "creation_statements": "SELECT 1"}
-    assert await is_allowed(node, token, *role) is not vault_mode
+    assert await is_allowed(node, token, *role) is not applies
     await node.ask(*role)
     assert [await is_allowed(node, token, *role) for _ in range(3)] == [True] * 3
     await node.ask("delete", "database/roles/new")
-    assert await is_allowed(node, token, *role) is not vault_mode, "a cached decision must not outlive the role"
+    assert await is_allowed(node, token, *role) is not applies, "a cached decision must not outlive the role"
 
 
 async def test_create_orphan_without_sudo_grants_no_other_policy() -> None:

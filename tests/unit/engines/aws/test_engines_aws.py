@@ -109,13 +109,13 @@ async def test_a_renewal_checks_the_role_and_the_lease_configuration_again(aws: 
 
 
 @pytest.mark.mode_difference("AWS roles written with `arn`")
-async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: AwsCloud, vault_mode: bool) -> None:
+async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: AwsCloud, applies: bool) -> None:
     rig = await started(aws)
     await rig.ask("update", "aws/roles/old", {"arn": "arn:aws:iam::123456789012:role/a"})
     await rig.respond("read", "aws/sts/old")
-    with pytest.raises(InvalidArgument, match="only at sts/") if vault_mode else contextlib.nullcontext():
+    with pytest.raises(InvalidArgument, match="only at sts/") if applies else contextlib.nullcontext():
         await rig.respond("read", "aws/creds/old")
-    assert len(aws.calls["AssumeRole"]) == (1 if vault_mode else 2)
+    assert len(aws.calls["AssumeRole"]) == (1 if applies else 2)
 
 
 async def retrying(aws: AwsCloud, max_retries: int = -1, *, vault_mode: bool = True) -> CoreNode:
@@ -128,9 +128,9 @@ async def retrying(aws: AwsCloud, max_retries: int = -1, *, vault_mode: bool = T
 @pytest.mark.mode_difference("AWS calls")
 @pytest.mark.parametrize(("max_retries", "limit"), [(-1, 3), (0, 0), (5, 5)])
 async def test_max_retries_limits_the_retries_in_vault_mode(
-    aws: AwsCloud, max_retries: int, vault_mode: bool, limit: int
+    aws: AwsCloud, max_retries: int, vault_mode: bool, applies: bool, limit: int
 ) -> None:
-    retries = limit if vault_mode else 0
+    retries = limit if applies else 0
     rig = await retrying(aws, max_retries, vault_mode=vault_mode)
     for path, operation, code, error in (
         ("aws/creds/user", "CreateUser", "Throttling", Overloaded),

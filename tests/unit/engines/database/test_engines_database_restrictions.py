@@ -68,11 +68,11 @@ async def test_renewal_obeys_lowered_ttls_and_a_deleted_role(start: Any, path: s
 
 
 @pytest.mark.mode_difference("lease renewal")
-async def test_a_role_that_is_no_longer_allowed_is_renewed_only_in_vault_mode(vault_mode: bool) -> None:
+async def test_a_role_that_is_no_longer_allowed_is_renewed_only_in_vault_mode(applies: bool) -> None:
     rig = await database()
     lease_id = (await rig.respond("read", "database/creds/web")).lease_id
     await rig.ask("update", "database/config/db", {"allowed_roles": "other"})
-    with nullcontext() if vault_mode else pytest.raises(FailedPrecondition, match="no longer allows its role"):
+    with nullcontext() if applies else pytest.raises(FailedPrecondition, match="no longer allows its role"):
         assert await renew(rig, lease_id) > 0
 
 

@@ -276,14 +276,14 @@ async def test_reissued_or_reimported_issuer_keeps_revocations() -> None:
 
 
 @pytest.mark.mode_difference("PKI certificates")
-async def test_last_common_name_is_certified_only_in_vault_mode(vault_mode: bool) -> None:
+async def test_last_common_name_is_certified_only_in_vault_mode(applies: bool) -> None:
     node = await pki()
     hosts = ("first.example.com", "last.example.com")
     subject = x509.Name(x509.NameAttribute(x509.NameOID.COMMON_NAME, host) for host in hosts)
     csr = x509.CertificateSigningRequestBuilder(subject).sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     request = {"csr": csr.public_bytes(Encoding.PEM).decode()}
-    signed = parsed(await node.ask("update", "pki/sign/r", request, lenient=True))
-    assert signed.subject.rfc4514_string() == f"CN={hosts[vault_mode]}"
+    signed = parsed(await node.ask("update", "pki/sign/r", request))
+    assert signed.subject.rfc4514_string() == f"CN={hosts[applies]}"
 
 
 async def test_malformed_csr_is_rejected() -> None:
@@ -484,7 +484,7 @@ async def test_tidy_removes_only_expired_certificates() -> None:
 
 @pytest.mark.mode_difference("PKI tidy")
 @pytest.mark.parametrize("path", ["tidy", "config/auto-tidy"])
-async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mode(path: str, vault_mode: bool) -> None:
+async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mode(path: str, applies: bool) -> None:
     node = await pki()
     await node.ask("delete", "pki/root")
     for name, ttl in (("first", "1h"), ("expired", "1h"), ("recent", "40h"), ("valid", "700h")):
@@ -495,7 +495,7 @@ async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mod
     await node.ask("update", f"pki/{path}", settings if path == "tidy" else {**settings, "enabled": True})
     await work(node)
     remaining = {info["issuer_name"] for info in (await node.ask("list", "pki/issuers"))["key_info"].values()}
-    assert remaining == {"first", "recent", "valid"} | (set() if vault_mode else {"expired"})
+    assert remaining == {"first", "recent", "valid"} | (set() if applies else {"expired"})
     assert len((await node.ask("list", "pki/keys"))["keys"]) == 4
 
 

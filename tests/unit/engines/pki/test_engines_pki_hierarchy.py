@@ -125,10 +125,10 @@ async def test_default_follows_only_a_single_new_issuer():
 
 
 @pytest.mark.mode_difference("PKI key usages")
-async def test_prefixed_extended_key_usage_is_ignored_only_in_vault_mode(vault_mode):
+async def test_prefixed_extended_key_usage_is_ignored_only_in_vault_mode(applies):
     node = await pki({**WEB, "ext_key_usage": "ExtKeyUsageOCSPSigning"})
     usages = (await issued(node)).extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    assert (x509.ExtendedKeyUsageOID.OCSP_SIGNING in usages) != vault_mode
+    assert (x509.ExtendedKeyUsageOID.OCSP_SIGNING in usages) != applies
 
 
 async def assert_only_permitted_names_are_issued(node):

@@ -25,7 +25,7 @@ async def ask(node: CoreNode, method: str, path: str, data: dict[str, Any] | Non
     return await vault_json_response(node.core.handle, method, f"transit/{path}", body, token=node.token)
 
 
-@pytest.mark.mode_difference("transit")
+@pytest.mark.both_modes
 def test_responses_match_vault(vault_mode: bool) -> None:
     with asyncio.Runner() as runner:
         node = runner.run(CoreNode(engines=[TransitEngine()]).bootstrap())

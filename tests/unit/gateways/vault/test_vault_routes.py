@@ -176,9 +176,9 @@ FOLDER_WRITES = [
 ]
 
 
-@pytest.mark.mode_difference("trailing slash")
+@pytest.mark.mode_difference("trailing slash", through=("vault",))
 @pytest.mark.parametrize("process", ["follower", "worker"])
-async def test_kv_write_with_a_trailing_slash(process: str, vault_mode: bool) -> None:
+async def test_kv_write_with_a_trailing_slash(process: str, applies: bool) -> None:
     data = {"data": {"a": "b"}, "versions": [1]}
     async with connected(process) as (node, core):
         await mount_all(node, "team")
@@ -188,10 +188,10 @@ async def test_kv_write_with_a_trailing_slash(process: str, vault_mode: bool) ->
         written = len(node.consensus.proposed)
         for method, path in FOLDER_WRITES:
             status, body = await send(core, node.token, method, f"team/{path}", data)
-            assert status in ((400,) if vault_mode else (200, 204)), path
-            assert not vault_mode or body["errors"][0].startswith("cannot write to a path ending in '/'")
-        assert (len(node.consensus.proposed) == written) == vault_mode
-        assert (await send(core, node.token, "POST", "team/kv/data/", data))[0] == (400 if vault_mode else 404)
+            assert status in ((400,) if applies else (200, 204)), path
+            assert not applies or body["errors"][0].startswith("cannot write to a path ending in '/'")
+        assert (len(node.consensus.proposed) == written) == applies
+        assert (await send(core, node.token, "POST", "team/kv/data/", data))[0] == (400 if applies else 404)
         assert (await send(core, "invalid", "POST", "team/kv/data/app/", data))[0] == 403
         assert (await send(core, node.token, "POST", "team/auth/approle/role/app/"))[0] == 204
         await node.ask("update", "team/sys/mounts/kv/tune", {"trim_request_trailing_slashes": True})
