@@ -42,7 +42,7 @@ Each row names the APIs that it covers. **For any other API, the mode does not c
 
 | API | clients |
 |---|---|
-| Vault | Vault's HTTP API: the `vault` command, Vault's libraries, Terraform and the web UI |
+| Vault | Vault's HTTP API: the `vault` and `holdfast-vault` commands, Vault's libraries, Terraform and the web UI |
 | gRPC | the `holdfast` command and the Python SDK |
 | AWS, Azure | the clients of [AWS Secrets Manager](aws-secrets-manager.md) and [Azure Key Vault](azure-key-vault.md) |
 
