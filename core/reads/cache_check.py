@@ -33,6 +33,12 @@ CACHE_ADMISSION = "admission to a cache"
 _READS_MAX = 8
 """The number of paths that are checked before yielding to other tasks. Each can decrypt a secret of 1 MiB."""
 
+_READ_OMITTED = (
+    '"read" is omitted for a path on which the policies grant it, because reading the secret or one of its versions'
+    " would fail or need an approval. This request has the form of Vault Proxy's access check: to get what the policies"
+    " grant, send it with POST, or use `vault token capabilities`"
+)
+
 
 @dataclass(eq=False, repr=False)
 class CacheCheck:
@@ -61,6 +67,7 @@ class CacheCheck:
         paths = list(dict.fromkeys(call.request.data["paths"]))
         data: dict[str, Any] = {}
         warnings: tuple[str, ...] = ()
+        omits_read = False
         for first in range(0, len(paths), PATHS_MAX):
             part = paths[first : first + PATHS_MAX]
             query = replace(call, request=replace(call.request, data={"paths": part}))
@@ -72,10 +79,11 @@ class CacheCheck:
                 if index % _READS_MAX == 0:
                     await asyncio.sleep(0)
                 data[path] = await self._confirm(call, path, granted.data[path])
+                omits_read |= data[path] != granted.data[path]
         self.intake.gate()  # reads that failed because the node was sealed say nothing about the token
         if len(paths) == 1:
             data["capabilities"] = data[paths[0]]
-        return Response(data=data, warnings=warnings)
+        return Response(data=data, warnings=(*warnings, _READ_OMITTED) if omits_read else warnings)
 
     async def _query_capabilities(self, call: Call, txn: Transaction) -> Response:
         try:

@@ -72,6 +72,14 @@ async def test_each_spelling_of_a_restricted_path_loses_read(path: str) -> None:
     assert (await check(node, token, {"paths": [path]}))[path] == ["update"]
 
 
+async def test_omitted_read_is_explained_once() -> None:
+    node, token = await start()
+    await node.ask("delete", PLAIN)
+    (warning,) = (await check(node, token, {"paths": [PLAIN, RESTRICTED]}))["warnings"]
+    assert '"read" is omitted' in warning
+    assert "POST" in warning
+
+
 async def test_token_that_may_not_read_earlier_versions_loses_read() -> None:
     node, token = await start()
     rule = f'path "{PLAIN}" {{\ncapabilities = ["read"]\ndenied_parameters = {{ "version" = [] }}\n}}'
