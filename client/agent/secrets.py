@@ -16,7 +16,7 @@ from holdfast.client.agent import background
 from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate
 from holdfast.client.agent.change_signal import SIGNAL_CHECK_S
 from holdfast.client.agent.schedule import STALE_S, Backoff, Graph, Request, Settling, State, Value, is_tolerated
-from holdfast.client.agent.sources import Key, Place, Secret, Sources, log
+from holdfast.client.agent.sources import Key, Place, Secret, Sources, ignore_countdown, log
 from holdfast.client.agent.watches import RETRY_S, Watches
 from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
@@ -375,7 +375,7 @@ class Secrets:
         if source is None or source.request is not request:
             return
         try:
-            self._graph.succeed(key, result.result())
+            self._graph.succeed(key, ignore_countdown(source.value, result.result()))
         except HoldfastError as error:
             self._graph.fail(key, error, self._clock())
             if isinstance(error, NotFound) and not self._is_keeping_deleted:

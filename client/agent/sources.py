@@ -171,9 +171,8 @@ class Sources:
 
     def _polling_interval_s(self, response: LogicalResponse) -> float:
         data = response.data or {}
-        rotates = "rotation_period" in data or "rotation_schedule" in data
-        if rotates and isinstance(ttl := data.get("ttl"), int):
-            return max(ttl, 0) + 1.0
+        if (countdown_s := _countdown_s(data)) is not None:  # someone may also rotate it earlier
+            return min(self.interval_s, max(countdown_s, 0) + 1.0)
         if self.vault_timing and response.lease_duration_s:  # the `ttl` of a KV version 1 secret
             return min(self.interval_s, response.lease_duration_s * self.renew_at)
         return self.interval_s
@@ -188,6 +187,25 @@ class Sources:
             versioned = mount.get("type") == "kv" and (mount.get("options") or {}).get("version") == "2"
             self._mounts[path] = str(mount.get("path", "")).strip("/"), versioned
         return self._mounts[path]
+
+
+def ignore_countdown(previous: Value[Secret] | None, value: Value[Secret]) -> Value[Secret]:
+    """Keep a static role's content if only its `ttl` has decreased, which must not reload or restart a program."""
+    if previous is None or value.content.lease_id:
+        return value
+    before = previous.content.fields.get("Data") or {}
+    after = value.content.fields.get("Data") or {}
+    before_s = _countdown_s(before)
+    after_s = _countdown_s(after)
+    if before_s is None or after_s is None or after_s > before_s or before != {**after, "ttl": before_s}:
+        return value
+    return replace(value, content=previous.content)
+
+
+def _countdown_s(data: Mapping[str, Any]) -> int | None:
+    """Return the time until a static role's scheduled rotation, or None for another secret."""
+    rotates = "rotation_period" in data or "rotation_schedule" in data
+    return ttl if rotates and isinstance(ttl := data.get("ttl"), int) else None
 
 
 def _versioned_path(mount: str, path: str) -> str:

@@ -23,12 +23,14 @@ from support.servers.vault_server import vault_command
 
 FAULTS = ("unreachable", "hanging", "denied", "deleted", "slow")
 BROKEN = "broken"
+ROTATED = "rotated"
+"""A static role that is rotated by hand. Vault Agent waits for the scheduled rotation, so its copy is not judged."""
 
 DURATION_S = 70
 """Both agents replace the certificate and the login `replaced` once in this time."""
 
-CHANGES_S = {"kv2": 15, "kv1": 28}
-"""When each KV secret changes. No two inputs change together, so the number of reloads does not depend on a race."""
+CHANGES_S = {"kv2": 15, "kv1": 28, ROTATED: 35}
+"""When each secret changes. No two inputs change together, so the number of reloads does not depend on a race."""
 
 ARRIVAL_S = 20
 """How long a change may take to reach its file."""
@@ -67,6 +69,7 @@ def generate(seed: int, *, vault_mode: bool) -> Case:
     if vault_mode and fault == "deleted" and breaks_kv and not is_early:
         templates.append([BROKEN, "replaced"])
     rng.shuffle(templates)
+    templates.append([ROTATED])
     return Case(
         seed=seed,
         fault=fault,
@@ -94,6 +97,8 @@ class Trial:
         self._home = folder / self._name
         self._policy = f'path "{self._name}/*" {{ capabilities = ["read", "update"] }}\n'
         self._judged = {index: inputs for index, inputs in enumerate(case.templates) if case.is_judged(inputs)}
+        if program == "vault":
+            del self._judged[case.templates.index([ROTATED])]
         if program == "run":
             self._judged = {0: ["renewed"]}
         self._changed_s: dict[str, float] = {}
@@ -116,12 +121,16 @@ class Trial:
         self._admin.logical.write(f"{self._name}/{path}", data)
 
     def _put(self, name: str, value: str) -> None:
-        if name == "kv1":
+        if name == ROTATED:
+            self._write(f"database/rotate-role/{name}")
+        elif name == "kv1":
             self._write("kv/kv1", value=value, ttl="4s")  # Vault Agent does not poll it at the interval
         else:
             self._write(f"kv-v2/data/{name}", data={"value": value})
 
     def _path(self, name: str) -> str:
+        if name == ROTATED:
+            return f"{self._name}/database/static-creds/{name}"
         is_versioned = name == "kv2" or (name == BROKEN and self.case.breaks_kv)
         folder = "kv-v2/data" if is_versioned else "kv" if name == "kv1" else "database/creds"
         return f"{self._name}/{folder}/{name}"
@@ -136,13 +145,16 @@ class Trial:
         for mount, version in (("kv", "1"), ("kv-v2", "2")):
             settings = {"type": "kv", "options": {"version": version}}
             self._admin.logical.write(f"sys/mounts/{self._name}/{mount}", settings)
-        for name in (*CHANGES_S, BROKEN):
+        for name in ("kv2", "kv1", BROKEN):
             self._put(name, "old")
         for name, (ttl, max_ttl) in _ROLES.items():
             self._write(f"database/config/{name}", **self._database.config, verify_connection=False)
             self._write(
                 f"database/roles/{name}", db_name=name, creation_statements=[_CREATE], default_ttl=ttl, max_ttl=max_ttl
             )
+        self._database.sql(f'CREATE ROLE "{self._name}" LOGIN')
+        self._write(f"database/config/{ROTATED}", **self._database.config)
+        self._write(f"database/static-roles/{ROTATED}", db_name=ROTATED, username=self._name, rotation_period="720h")
         self._write("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="10h")
         self._write("pki/roles/web", allow_any_name=True, key_type="ec", ttl="60s")
         self._admin.logical.write(f"sys/policies/acl/{self._name}", {"policy": self._policy})
@@ -253,9 +265,11 @@ class Trial:
             fits = certificate.public_key() == load_pem_private_key(text.encode(), None).public_key()
             return fits and datetime.now(UTC) < certificate.not_valid_after_utc
         data = json.loads(text)
-        if name in CHANGES_S:
-            is_due = name in self._changed_s and time.monotonic() > self._changed_s[name] + ARRIVAL_S
+        is_due = name in self._changed_s and time.monotonic() > self._changed_s[name] + ARRIVAL_S
+        if "value" in data:
             return data["value"] == "new" or not is_due
+        if name in self._changed_s and not is_due:
+            return True
         try:
             return bool(self._database.sql("SELECT 1", user=data["username"], password=data["password"]))
         except psycopg.OperationalError:

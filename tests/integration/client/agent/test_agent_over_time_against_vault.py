@@ -8,7 +8,7 @@ import pytest
 from support.processes.running import running_cluster
 from support.seeds import select_seeds
 from support.servers.postgres import postgres
-from support.vault.agent_comparison import FAULTS, Trial, generate
+from support.vault.agent_comparison import FAULTS, ROTATED, Trial, generate
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]
 
@@ -37,7 +37,8 @@ def test_other_credentials_keep_working_without_more_reloads(seed: int, tmp_path
     for vault, holdfast, run in groups:
         assert (holdfast.problems, run.problems) == ({}, {}), holdfast.case
         assert not vault.problems, f"the control failed: {vault.case}"
-        assert all(0 < count <= vault.reloads[index] for index, count in holdfast.reloads.items()), holdfast.case
+        allowed = {**vault.reloads, holdfast.case.templates.index([ROTATED]): 2}
+        assert all(0 < count <= allowed[index] for index, count in holdfast.reloads.items()), holdfast.case
 
 
 @pytest.mark.timeout(600)

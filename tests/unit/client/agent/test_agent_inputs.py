@@ -269,6 +269,21 @@ def test_slow_command_delays_no_renewal_and_never_overlaps_itself(tmp_path: Path
     assert (cluster.count(RENEW), (tmp_path / "runs").read_text()) == (10, "start\n2x" * 2)
 
 
+def test_password_that_is_rotated_early_arrives_but_its_countdown_causes_no_reload(tmp_path: Path) -> None:
+    role = {"password": "old", "rotation_period": 86400}
+    cluster = Cluster(**{"db/app": lambda: LogicalResponse({**role, "ttl": 86400 - int(cluster.now)})})
+    template = {
+        "contents": '{{ with secret "db/app" }}{{ .Data.password }}:{{ .Data.ttl }} {{ end }}',
+        "destination": str(tmp_path / "a"),
+        "command": f"cat {tmp_path}/a >> {tmp_path}/runs",
+    }
+    agent = cluster.agent(template)
+    cluster.run(agent, 1000)
+    role["password"] = "new"
+    cluster.run(agent, 2000)
+    assert (tmp_path / "runs").read_text().split() == ["old:86400", "new:85200"]
+
+
 def test_secrets_that_change_together_cause_one_reload_in_order(tmp_path: Path) -> None:
     cluster = Cluster(**{f"db/{name}": numbered_leases() for name in "abc"})
     templates = [

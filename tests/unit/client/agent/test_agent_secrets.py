@@ -86,6 +86,7 @@ def test_lease_outlives_a_quota_that_rejects_its_renewal() -> None:
         ({"a": 1}, 300),
         ({"certificate": "c", "expiration": 1100}, 90),
         ({"password": "x", "rotation_period": 60, "ttl": 20}, 21),
+        ({"password": "x", "rotation_schedule": "0 0 1 * *", "ttl": 86400}, 300),
     ],
 )
 def test_static_secret_is_refreshed_at_its_interval(data: dict[str, Any], due_s: float) -> None:
