@@ -190,6 +190,7 @@ async def _check_mount(
         scope=scope,
         compute=ctx.compute,
         api_url=ctx.api_url,
+        vault_mode=ctx.vault_mode,
         longest_ttl_s=ctx.longest_ttl_s,
         mount_ttl_s=config.default_lease_ttl_s,
         mount_max_ttl_s=config.max_lease_ttl_s,

@@ -298,7 +298,7 @@ DATA: Sequence[Change] = (
     Change(
         "PKI key usages",
         "`ext_key_usage` accepts names such as `ExtKeyUsageOCSPSigning` and `ocsp_signing`.",
-        "They are ignored: write `OCSPSigning`.",
+        "They are ignored with a warning, unless no extended key usage would remain: write `OCSPSigning`.",
         WITH_GRPC,
     ),
     Change(

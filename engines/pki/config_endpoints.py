@@ -89,9 +89,9 @@ async def write_urls(ctx: HandlerContext, view: StorageView) -> Response:
         if any("://" not in url and "{{" not in url for url in changes.get(name, ())):
             raise InvalidArgument(f"{name} must be URLs such as http://ca.example.com/crl", field=name)
     urls = msgspec.structs.replace(settings.urls, **changes)
-    check_templates(urls, "enable_templating")
+    warnings = check_templates(urls, "enable_templating")
     _store(view, settings, urls=urls)
-    return await read_urls(ctx, view)
+    return msgspec.structs.replace(await read_urls(ctx, view), warnings=warnings)
 
 
 async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

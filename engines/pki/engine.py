@@ -46,6 +46,7 @@ from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issuance import issue_sign as issuing
 from holdfast.engines.pki.issuance.issue_sign import ROLES
 from holdfast.engines.pki.issuance.name_validation import check_other_sans, check_patterns
+from holdfast.engines.pki.issuance.purposes import diagnose_purposes, warn_of_purposes
 from holdfast.engines.pki.issuers import ca_generation as authorities
 from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
@@ -176,11 +177,13 @@ class PkiEngine:
         return Inventory(StoredObjects("roles/", role.Role), MANAGED_CERTIFICATES)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
-        """Report revocations whose CA is unknown, and roles with a pattern or template that can never match."""
+        """Report revocations whose CA is unknown, and roles with a pattern that never matches or an ignored usage."""
         async for finding in reconciliation.diagnose(view, ctx.now):
             yield finding
         async for name, stored in stored_records(view, "roles", role.Role):
             for finding in risk_findings(f"roles/{name}", unmatchable(check_patterns, stored)):
+                yield finding
+            for finding in diagnose_purposes(f"roles/{name}", stored) if ctx.vault_mode else ():
                 yield finding
 
     def name_folders(self, pattern: str) -> Sequence[str]:
@@ -268,6 +271,7 @@ async def _save_role(
         new_role = msgspec.structs.replace(new_role, serial_number_source="")  # the same effect, as an import spells it
     check_other_sans(new_role)
     warnings = insecure.accept(unmatchable(check_patterns, new_role))
+    warnings += warn_of_purposes(new_role, vault_mode=ctx.vault_mode)
     ROLES.save(ctx, view, new_role)
     warning = "generate_lease was set to false, because a certificate that is not stored cannot have a lease"
     overridden = data["generate_lease"] and not new_role.generate_lease

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.extended_key_usages import normalize_usage
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import csr_subject, names_of, parse_certificate, parse_csr
 from holdfast.engines.pki import keys
@@ -92,20 +93,6 @@ _USAGES = {
     "decipheronly": "decipher_only",
 }
 CA_USAGES = ("key_cert_sign", "crl_sign")
-_EXT_KEY_USAGE_OIDS = {
-    "any": "2.5.29.37.0",
-    "serverauth": "1.3.6.1.5.5.7.3.1",
-    "clientauth": "1.3.6.1.5.5.7.3.2",
-    "codesigning": "1.3.6.1.5.5.7.3.3",
-    "emailprotection": "1.3.6.1.5.5.7.3.4",
-    "ipsecendsystem": "1.3.6.1.5.5.7.3.5",
-    "ipsectunnel": "1.3.6.1.5.5.7.3.6",
-    "ipsecuser": "1.3.6.1.5.5.7.3.7",
-    "timestamping": "1.3.6.1.5.5.7.3.8",
-    "ocspsigning": "1.3.6.1.5.5.7.3.9",
-    "microsoftservergatedcrypto": "1.3.6.1.4.1.311.10.3.3",
-    "netscapeservergatedcrypto": "2.16.840.1.113730.4.1",
-}
 _ISSUER_EXTENSIONS = {
     x509.AuthorityKeyIdentifier.oid,
     x509.AuthorityInformationAccess.oid,
@@ -507,19 +494,9 @@ def csr_key_usage(csr: x509.CertificateSigningRequest) -> tuple[str, ...]:
     )
 
 
-def purposes(names: Iterable[str]) -> tuple[str, ...]:
-    """Convert extended key usage names to OIDs. Unknown names are ignored, as in Vault."""
-    chosen = set(map(_normalize_usage, names))
-    return tuple(oid for name, oid in _EXT_KEY_USAGE_OIDS.items() if name in chosen)
-
-
 def usages(names: Iterable[str]) -> tuple[str, ...]:
     """Convert key usage names to `x509.KeyUsage` argument names. Unknown names are ignored, as in Vault."""
-    return tuple(_USAGES[name] for name in map(_normalize_usage, names) if name in _USAGES)
-
-
-def _normalize_usage(name: str) -> str:
-    return name.strip().lower().replace("_", "").removeprefix("keyusage").removeprefix("extkeyusage")
+    return tuple(_USAGES[name] for name in map(normalize_usage, names) if name in _USAGES)
 
 
 def _key_usage(names: Iterable[str]) -> x509.ExtensionType:

@@ -17,11 +17,12 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import cluster_urls, keys, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance import name_constraints
+from holdfast.engines.pki.issuance.purposes import select_purposes
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Certificate, Issuer, Urls
 from holdfast.engines.pki.role import Role
-from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages
+from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, sign, usages
 from holdfast.proto.errors import InvalidArgument
 
 URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
@@ -72,17 +73,16 @@ async def sign_and_store(
         issuer = msgspec.structs.replace(issuer, beyond=instead_of_err)
     warnings: list[str] = []
     not_after = expiry(ctx, issuer, role, warnings)
-    flags = [role.server_flag, role.client_flag, role.code_signing_flag, role.email_protection_flag]
-    by_flag = ("serverauth", "clientauth", "codesigning", "emailprotection")
-    chosen = [name for name, on in zip(by_flag, flags, strict=True) if on]
-    chosen += [name for name in role.ext_key_usage if not (ctx.vault_mode and _is_ignored_by_vault(name))]
+    purposes = select_purposes(role, vault_mode=ctx.vault_mode)
+    if all(oid != x509.ExtendedKeyUsage.oid.dotted_string for oid, _, _ in plan.extensions):  # else the CSR's apply
+        warnings += purposes.warnings
     plan = msgspec.structs.replace(
         plan,
         serial=records.new_serial(ctx),
         not_before=int(ctx.now.timestamp()) - (role.not_before_duration or (_BACKDATE_S if ctx.vault_mode else 0)),
         not_after=not_after,
         key_usage=usages(role.key_usage),
-        purposes=tuple(dict.fromkeys((*purposes(chosen), *role.ext_key_usage_oids))),
+        purposes=purposes.oids,
         policies=role.policy_identifiers,
         constraints=role.basic_constraints_valid_for_non_ca,
         urls=await urls_of(view, issuer_id, issuer),
@@ -112,11 +112,6 @@ async def sign_and_store(
         )
     body = format_certificate(ctx.data, certificate, issuer, private)
     return Response(data=body, warnings=tuple(warnings), lease=lease)
-
-
-def _is_ignored_by_vault(usage: str) -> bool:
-    """Return whether an extended key usage has a prefix or an underscore, which Vault does not recognize."""
-    return "_" in usage or "keyusage" in usage.lower()
 
 
 def effective_signature_bits(ctx: HandlerContext, bits: int, key_type: str) -> int:
@@ -190,16 +185,22 @@ async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
     return await expand_urls(view, hierarchy.select_urls(issuer, settings.urls), issuer_id)
 
 
-def check_templates(urls: Urls, switch: str) -> None:
-    """Raise InvalidArgument if a template would reach certificates. switch: the parameter that enables templates."""
+def check_templates(urls: Urls, switch: str) -> tuple[str, ...]:
+    """Raise InvalidArgument for an unknown variable. Without templating, which a later write may enable, only warn.
+
+    switch: the parameter that enables templates.
+    """
     variables = dict.fromkeys(_VARIABLES if urls.templating else (), "")
-    for name in URLS:
-        if any("{{" in _expand_template(url, variables) for url in getattr(urls, name)):
-            raise InvalidArgument(
-                f"{name} has a template that would not be expanded: set {switch}=true, and use only"
-                f" {', '.join(_VARIABLES)}",
-                field=name,
-            )
+    unexpanded = [name for name in URLS if any("{{" in _expand_template(url, variables) for url in getattr(urls, name))]
+    if unexpanded and urls.templating:
+        raise InvalidArgument(
+            f"{unexpanded[0]} has a template that would not be expanded: use only {', '.join(_VARIABLES)}",
+            field=unexpanded[0],
+        )
+    return tuple(
+        f"{name} has a template that would not be expanded: set {switch}=true before you issue certificates"
+        for name in unexpanded
+    )
 
 
 async def expand_urls(view: StorageView, urls: Urls, issuer_id: str) -> Urls:

@@ -145,6 +145,10 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
         cn = names.csr_common_name(request, use_last=ctx.like_vault) or cn
     if role.serial_number_source != JSON_ONLY and not data["serial_number"]:
         data = {**data, "serial_number": names.csr_serial_number(request, use_last=ctx.like_vault)}
+    warnings: tuple[str, ...] = ()
+    if not data["user_ids"]:
+        user_ids, warnings = names.csr_user_ids(request, role)
+        data = {**data, "user_ids": user_ids}
     if role.use_csr_sans:
         in_csr = names.csr_sans(request)
         others = dict.fromkeys((*(requested_sans.others if ctx.like_vault else ()), *in_csr.others))
@@ -152,7 +156,8 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     cn = names.common_name(role, cn, ctx.caller)
     sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
     plan = CertificateTemplate(public=keys.public_der(public), subject=names.subject(role, data, cn), names=sans)
-    return await sign_and_store(ctx, view, role, plan)
+    response = await sign_and_store(ctx, view, role, plan)
+    return msgspec.structs.replace(response, warnings=(*response.warnings, *warnings))
 
 
 async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:

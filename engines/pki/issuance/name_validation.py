@@ -18,7 +18,7 @@ from holdfast.core.plugin import Boolean, Caller, Field, Text, Texts
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.identity_templates import check_template, expand
 from holdfast.engines.pki.role import SUBJECT, Role
-from holdfast.engines.pki.x509_builder import Subject, SubjectAltNames
+from holdfast.engines.pki.x509_builder import USER_ID, Subject, SubjectAltNames
 from holdfast.proto.errors import InvalidArgument
 
 NAME_FIELDS: Mapping[str, Field] = {
@@ -262,6 +262,14 @@ def csr_common_name(request: x509.CertificateSigningRequest, *, use_last: bool =
 def csr_serial_number(request: x509.CertificateSigningRequest, *, use_last: bool = False) -> str:
     """Return the serialNumber attribute of a CSR's subject, or "" if it has none."""
     return _csr_attribute(request, x509.NameOID.SERIAL_NUMBER, use_last=use_last)
+
+
+def csr_user_ids(request: x509.CertificateSigningRequest, role: Role) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the userID attributes of a CSR's subject that the role allows, and a warning if it has others."""
+    values = dict.fromkeys(str(item.value) for item in request.subject.get_attributes_for_oid(USER_ID) if item.value)
+    allowed = tuple(value for value in values if any(matches(pattern, value) for pattern in role.allowed_user_ids))
+    warning = "a UID of the CSR was omitted, because the role does not allow it: see allowed_user_ids"
+    return allowed, (warning,) if len(allowed) < len(values) else ()
 
 
 def _csr_attribute(request: x509.CertificateSigningRequest, oid: x509.ObjectIdentifier, *, use_last: bool) -> str:

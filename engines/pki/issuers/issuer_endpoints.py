@@ -36,6 +36,8 @@ from holdfast.engines.pki.revocation import ledger
 from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 
+_TEMPLATING = "enable_aia_url_templating"
+
 NAME = Text(
     "A name that can be used instead of the id.",
     pattern=r"[\w.-]*",
@@ -280,8 +282,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         urls = msgspec.structs.replace(
             urls, **url_changes, templating=urls.templating if templating is None else templating
         )
-        if urls.templating:  # otherwise a later write may enable it, as release 0.6.0 allowed
-            check_templates(urls, "enable_aia_url_templating")
+        check_templates(urls, _TEMPLATING)
         changes["urls"] = None if urls == Urls() else urls
         emptied = {*issuer.cleared_urls, *_names_of_urls(issuer.urls)} - _names_of_urls(urls)
         changes["cleared_urls"] = tuple(sorted(emptied)) if _names_of_urls(urls) else ()
@@ -292,14 +293,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def _url_warnings(urls: Urls | None) -> tuple[str, ...]:
-    if urls is None or urls.templating:
-        return ()
-    return tuple(
-        f"{name} has a template that would not be expanded: set enable_aia_url_templating=true before you issue"
-        " certificates"
-        for name in URLS
-        if any("{{" in url for url in getattr(urls, name))
-    )
+    return () if urls is None or urls.templating else check_templates(urls, _TEMPLATING)
 
 
 async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:

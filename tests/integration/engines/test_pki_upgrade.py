@@ -10,6 +10,7 @@ from support.ca_histories.material import Party, name_of
 from support.processes.running import eventually, running_cluster
 from support.released import install
 
+from holdfast.client.upgrade.corrections import certificate_contents
 from holdfast.client.upgrade.corrections.from_0_6 import authorities
 from holdfast.client.upgrade.survey import Survey
 
@@ -41,6 +42,10 @@ def test_unpublished_revocations_are_listed_and_then_published():
             findings = [finding.partition(": ")[0] for finding in authorities.find_unpublished_revocations(survey)]
             assert findings == [f"pki/issuer/{link_id}", f"pki/cert/{leaf.serial}"]
             assert list(authorities.find_unlinked_keys(survey)) == [f"pki/key/{key_id}"]
+            write("pki/roles/client", {"server_flag": False, "client_flag": False, "ext_key_usage": "client_auth"})
+            write("pki/roles/device", {"ext_key_usage": "code_signing", "allowed_user_ids": "device-*"})
+            assert list(certificate_contents.find_unrestricted_roles(survey)) == ["pki/roles/client"]
+            assert list(certificate_contents.find_roles_with_user_ids(survey)) == ["pki/roles/device"]
             assert not survey.gaps
 
         (node,) = running.cluster.nodes

@@ -128,7 +128,7 @@ CORRECTIONS = (
     Correction(
         area="certificate URLs",
         change="An issuer with templating but no URLs uses the mount's. A template that would not be expanded is"
-        " rejected, except that an issuer without templating accepts it with a warning",
+        " rejected. Without templating, an issuer accepts it with a warning, as does `config/urls` from 0.8.0",
         action="Enable templating in the write that sets a template. Reissue certificates that lack valid URLs",
         reason="Vault",
         wider_access="",
@@ -199,7 +199,8 @@ CORRECTIONS = (
         change="In Vault mode, a name with a prefix or an underscore, such as `ExtKeyUsageOCSPSigning`, is ignored",
         action="If the usage is intended, write it like `OCSPSigning`",
         reason="Vault",
-        wider_access="A certificate that is left without an extended key usage is valid for every purpose",
+        wider_access="In 0.7.0 only, a certificate that is left without an extended key usage is valid for every"
+        " purpose",
         check=find_prefixed_usages,
     ),
     Correction(

@@ -40,6 +40,11 @@ async def signed(node: CoreNode, path: str, request: str, **data: Any) -> x509.C
     return parsed(await node.ask("update", f"pki/{path}", {"csr": request, "ttl": "1h", **data}))
 
 
+async def diagnose(node: CoreNode) -> list[str]:
+    findings = (await node.ask("read", "sys/diagnostics"))["findings"]
+    return [finding["problem"] for finding in findings if finding["path"] == "pki/roles/r"]
+
+
 async def set_level(node: CoreNode, level: FeatureLevel) -> None:
     await node.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", level)),)), timeout_s=1)
 
@@ -55,6 +60,67 @@ async def test_sign_verbatim_keeps_the_usages_of_the_csr_but_creates_no_ca() -> 
     assert extension_of(leaf, x509.BasicConstraints) is None
     leaf = await signed(node, "sign-verbatim", csr("CN=a"), ext_key_usage="ServerAuth")
     assert list(extension_of(leaf, x509.ExtendedKeyUsage)) == [ExtendedKeyUsageOID.SERVER_AUTH]
+
+
+@pytest.mark.both_modes
+@pytest.mark.parametrize("name", ["client_auth", "ExtKeyUsageClientAuth"])
+async def test_only_extended_key_usage_applies_in_any_spelling(name: str, vault_mode: bool) -> None:
+    node = await pki()
+    role = {**WEB, "server_flag": False, "client_flag": False, "ext_key_usage": name}
+    written = await node.respond("update", "pki/roles/r", role)
+    for response in (
+        await node.respond("update", "pki/issue/r", {"common_name": "a.example.com"}),
+        await node.respond("update", "pki/sign-verbatim", {"csr": csr("CN=a"), "ext_key_usage": name}),
+    ):
+        assert list(extension_of(parsed(response.data), x509.ExtendedKeyUsage)) == [ExtendedKeyUsageOID.CLIENT_AUTH]
+        assert not response.warnings
+    for texts in (written.warnings, await diagnose(node)):
+        assert ["only names that Vault ignores" in text for text in texts] == [True] * vault_mode
+
+
+@pytest.mark.both_modes
+@pytest.mark.parametrize(
+    "other",
+    [{"server_flag": True}, {"ext_key_usage": "code_signing,ServerAuth"}, {"ext_key_usage_oids": "1.3.6.1.5.5.7.3.1"}],
+)
+async def test_name_that_is_ignored_beside_another_usage_is_reported(other: dict[str, Any], vault_mode: bool) -> None:
+    role = {**WEB, "server_flag": False, "client_flag": False, "ext_key_usage": "code_signing", **other}
+    node = await pki()
+    written = await node.respond("update", "pki/roles/r", role)
+    response = await node.respond("update", "pki/issue/r", {"common_name": "a.example.com"})
+    usages = extension_of(parsed(response.data), x509.ExtendedKeyUsage)
+    assert (ExtendedKeyUsageOID.CODE_SIGNING in usages) != vault_mode
+    for texts in (written.warnings, response.warnings, await diagnose(node)):
+        assert ["(code_signing)" in text for text in texts] == [True] * vault_mode
+
+
+@pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
+async def test_unknown_extended_key_usage_causes_a_warning_unless_the_csr_has_its_own() -> None:
+    node = await pki()
+    own = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
+    for request, count in ((csr("CN=a"), 1), (csr("CN=a", own), 0)):
+        response = await node.respond("update", "pki/sign-verbatim", {"csr": request, "ext_key_usage": "Client"})
+        assert ["(Client)" in warning for warning in response.warnings] == [True] * count
+
+
+@pytest.mark.parametrize(
+    ("allowed", "data", "expected", "has_warning"),
+    [
+        ("*", {}, ["device-7", "admin"], False),
+        ("device-*", {}, ["device-7"], True),
+        ("", {}, [], True),
+        ("device-*", {"user_ids": "device-8"}, ["device-8"], False),
+    ],
+)
+async def test_allowed_user_ids_of_a_csr_are_certified(
+    allowed: str, data: dict[str, str], expected: list[str], has_warning: bool
+) -> None:
+    node = await pki({**WEB, "allowed_user_ids": allowed})
+    request = csr("CN=a.example.com,UID=admin,UID=device-7")
+    response = await node.respond("update", "pki/sign/r", {"csr": request, **data})
+    assert [item.value for item in parsed(response.data).subject.get_attributes_for_oid(NameOID.USER_ID)] == expected
+    assert ["UID" in warning for warning in response.warnings] == [True] * has_warning
 
 
 async def test_sign_verbatim_backdates_as_its_role_says() -> None:

@@ -76,7 +76,7 @@ async def test_issuer_with_templating_and_no_urls_uses_those_of_the_mount():
 @pytest.mark.parametrize(
     ("path", "data"),
     [
-        ("config/urls", {"ocsp_servers": "{{cluster_path}}/ocsp"}),
+        ("config/urls", {"ocsp_servers": "{{unknown}}/ocsp", "enable_templating": True}),
         ("issuer/default", {"ocsp_servers": "{{unknown}}/ocsp", "enable_aia_url_templating": True}),
     ],
 )
@@ -86,12 +86,16 @@ async def test_template_that_would_not_be_expanded_is_rejected(path, data):
         await node.ask("update", f"pki/{path}", data)
 
 
-async def test_issuer_accepts_a_template_before_templating_is_enabled_with_a_warning():
+@pytest.mark.parametrize(
+    ("operation", "path", "switch"),
+    [("update", "pki/config/urls", "enable_templating"), ("patch", "pki/issuer/default", "enable_aia_url_templating")],
+)
+async def test_template_is_accepted_before_templating_is_enabled_with_a_warning(operation, path, switch):
     node = await pki()
     await node.ask("update", "pki/config/cluster", {"path": "http://ca.test"})
-    [warning] = (await node.respond("patch", "pki/issuer/default", {"ocsp_servers": "{{cluster_path}}/ocsp"})).warnings
-    assert "would not be expanded" in warning
-    assert not (await node.respond("patch", "pki/issuer/default", {"enable_aia_url_templating": True})).warnings
+    [warning] = (await node.respond(operation, path, {"ocsp_servers": "{{cluster_path}}/ocsp"})).warnings
+    assert f"would not be expanded: set {switch}=true" in warning
+    assert not (await node.respond(operation, path, {switch: True})).warnings
     assert b"http://ca.test/ocsp" in (await issued(node)).tbs_certificate_bytes
 
 

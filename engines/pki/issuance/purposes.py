@@ -1,0 +1,69 @@
+"""Selects the extended key usages of a role's certificates. Pure.
+
+A certificate without the extension is valid for every purpose (RFC 5280, 4.2.1.12). Vault mode therefore ignores the
+names that Vault ignores only if another usage remains.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgspec
+
+from holdfast.common import extended_key_usages as usages
+from holdfast.core.plugin.diagnostics import Finding
+from holdfast.engines.pki.role import Role
+
+_REMEDY = "write each name without a prefix or underscores, such as ClientAuth, or remove it"
+_HONORED = (
+    "ext_key_usage has only names that Vault ignores. They apply here, because the certificate would otherwise be valid"
+    " for every purpose"
+)
+_NAMED_MAX = 5
+
+
+class Purposes(NamedTuple):
+    """The extended key usages of a certificate."""
+
+    oids: tuple[str, ...]
+    ignored: tuple[str, ...]
+    """The names in `ext_key_usage` whose usage it lacks."""
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warning about the ignored names, if there are any."""
+        return (f"{_describe_ignored(self.ignored)}: {_REMEDY}",) if self.ignored else ()
+
+
+def select_purposes(role: Role, *, vault_mode: bool) -> Purposes:
+    """Return the usages that a role's flags, names and OIDs give."""
+    by_flag = [name for flag, name in usages.FLAGS.items() if getattr(role, flag)]
+    names = role.ext_key_usage
+    if vault_mode and names and not _is_restricted_only_in_holdfast(role):
+        names = tuple(filter(usages.is_known_to_vault, names))
+    oids = tuple(dict.fromkeys((*usages.to_oids((*by_flag, *names)), *role.ext_key_usage_oids)))
+    ignored = (name for name in role.ext_key_usage if name and set(usages.to_oids([name])).isdisjoint(oids))
+    return Purposes(oids, tuple(ignored))
+
+
+def warn_of_purposes(role: Role, *, vault_mode: bool) -> tuple[str, ...]:
+    """Return the warnings for the write of a role. A migration from Vault lists them in its report."""
+    honored = (f"{_HONORED}: {_REMEDY}",) if vault_mode and _is_restricted_only_in_holdfast(role) else ()
+    return *honored, *select_purposes(role, vault_mode=vault_mode).warnings
+
+
+def diagnose_purposes(path: str, role: Role) -> list[Finding]:
+    """Report a role whose certificates in Vault mode differ from Vault's, or lack a usage that it names."""
+    if _is_restricted_only_in_holdfast(role):
+        return [Finding(path, _HONORED, _REMEDY)]
+    ignored = tuple(name for name in select_purposes(role, vault_mode=True).ignored if usages.to_oids([name]))
+    return [Finding(path, _describe_ignored(ignored), _REMEDY)] if ignored else []
+
+
+def _is_restricted_only_in_holdfast(role: Role) -> bool:
+    return usages.is_restricted_only_in_holdfast(msgspec.structs.asdict(role))
+
+
+def _describe_ignored(names: tuple[str, ...]) -> str:
+    listed = ", ".join(f"{name:.64}" for name in names[:_NAMED_MAX])
+    return f"ext_key_usage has names that are not recognized, and so add no usage ({listed})"
