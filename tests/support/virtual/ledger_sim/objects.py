@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -27,22 +28,23 @@ async def find(site: Site, path: str, **data: Any) -> Mapping[str, Any]:
     return {}
 
 
-class SharedObject:
+class SharedObject(ABC):
     """An object that exists before the fork."""
 
     path: str
     """As `unsent list` shows it."""
 
+    @abstractmethod
     async def create(self, site: Site) -> None:
-        raise NotImplementedError
+        """Create it at the first primary."""
 
+    @abstractmethod
     def list_changes(self, site: Site) -> Mapping[str, Change]:
         """Return the possible changes by name."""
-        raise NotImplementedError
 
+    @abstractmethod
     async def observe(self, site: Site) -> Mapping[str, object]:
         """Return the facts that changes affect."""
-        raise NotImplementedError
 
 
 def _write(path: str, /, **data: Any) -> Change:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple
@@ -86,7 +87,13 @@ async def _restore_some(world: World, site: Site) -> _Snapshot:
     copy = await _save(world, site, "the safety copy")
     snapshots.append(copy)
     has_written = False
+    repairs = random.Random(repr(world.rng.getstate()))  # so that the other steps of a seed stay the same
     for number, snapshot in enumerate(snapshots[index] for index in chosen):
+        if number and repairs.random() < 0.4:
+            has_written = True
+            world.counts["repairs between restores"] += 1
+            await _repair_findings(world, site)
+            await _merge_differences(world, site)
         if number and world.chance(0.4):
             has_written = True
             await steps.work(world, site, 3)
@@ -113,27 +120,35 @@ async def _delay_repair(world: World, site: Site) -> None:
         raise Violation(f"collision: scheduled work has used the version numbers of {sorted(paths)}")
 
 
-async def _restore(world: World, site: Site) -> Site:
-    saved = (await _restore_some(world, site)).verdicts
-    if world.chance(0.3):
-        await _delay_repair(world, site)
+async def _repair_findings(world: World, site: Site) -> None:
     warnings = await run_command(world, partial(repair, site), site)
     if any("retry in a minute" in warning for warning in warnings):  # an interrupted rotation may still be running
         await asyncio.sleep(60)
         warnings = await repair(site)
     if warnings:
         raise Violation(f"repair: {warnings}")
+
+
+async def _merge_differences(world: World, site: Site) -> None:
+    flags = world.rng.sample(["adopt_keys", "retire_revived"], 2)
+    for names in [flags] if world.chance(0.5) else [flags[:1], flags[1:]]:
+        ids = [difference["id"] for difference in await _differences(world, site)]
+        world.trace.add(f"repair: {names}")
+        await run_command(world, partial(site.write, f"{REPAIR}/apply", ids=ids, **dict.fromkeys(names, True)), site)
+
+
+async def _restore(world: World, site: Site) -> Site:
+    saved = (await _restore_some(world, site)).verdicts
+    if world.chance(0.3):
+        await _delay_repair(world, site)
+    await _repair_findings(world, site)
     for entry, worked in saved.items():
         if await entry.works(site) != worked:
             raise Violation(f"exactness: {entry} differs from the snapshot")
     await world.check(site, told={difference["path"] for difference in await _differences(world, site)})
     if world.chance(0.6):
         await steps.work(world, site, 3)
-    flags = world.rng.sample(["adopt_keys", "retire_revived"], 2)
-    for names in [flags] if world.chance(0.5) else [flags[:1], flags[1:]]:
-        ids = [difference["id"] for difference in await _differences(world, site)]
-        world.trace.add(f"repair: {names}")
-        await run_command(world, partial(site.write, f"{REPAIR}/apply", ids=ids, **dict.fromkeys(names, True)), site)
+    await _merge_differences(world, site)
     # One history's deletion also covers the versions that were adopted from another.
     if ids := [difference["id"] for difference in await _differences(world, site) if difference["action"] == "retire"]:
         await site.write(f"{REPAIR}/apply", ids=ids, retire_revived=True)
