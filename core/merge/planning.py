@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from holdfast.core.merge.draft import Draft
 from holdfast.core.plugin import Text
@@ -55,10 +55,30 @@ class MergePlan:
 
 
 async def plan_merge(
-    rule: MergeRule, changed: ChangedObject, txn: Transaction, prefix: str | None, context: MergeContext
+    rule: MergeRule,
+    changed: ChangedObject,
+    txn: Transaction,
+    prefix: str | None,
+    context: MergeContext,
+    *,
+    progress_path: str | None,
 ) -> MergePlan:
-    """Plan the merge of an object into the mount at `prefix`. The transaction gets no write and no precondition."""
-    return await txn.unchecked(_plan(rule, changed, Draft(lambda: txn, prefix), context))
+    """Plan the merge of an object into the mount at `prefix`. The transaction gets no write and no precondition.
+
+    progress_path: where an adoption of several batches stores `added_until`; None if the plan is not for writing.
+    """
+    draft = Draft(lambda: txn, prefix)
+    if progress_path is None or not rule.added_in_order:
+        return await txn.unchecked(_plan(rule, changed, draft, context))
+    added_until = (await txn.unchecked(txn.get(progress_path)) or b"").decode()
+    plan = await txn.unchecked(_plan(rule, changed, draft, replace(context, added_until=added_until)))
+    if any(step is Step.ADOPT for step, _ in plan.taken) and (added_until or len(plan.pages) > 1):
+        folders = tuple(map(draft.locate, rule.added_in_order))
+        for page in plan.pages[:-1]:
+            if added := [path for path, record in page.writes.items() if record and path.startswith(folders)]:
+                page.writes[progress_path] = added[-1].removeprefix(f"{prefix}/").encode()
+        plan.pages[-1].writes[progress_path] = None
+    return plan
 
 
 async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: MergeContext) -> MergePlan:

@@ -14,7 +14,7 @@ from holdfast.core.merge.planning import MergePlan, Page, plan_merge
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.internal.merging import MergeContext, Step
-from holdfast.core.restore.differences import Difference, delete_difference
+from holdfast.core.restore.differences import REPLACED, Difference, delete_difference
 from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations
 from holdfast.core.restore.rewound import note_merged
 from holdfast.core.restore.rotation_holds import hold_path
@@ -77,7 +77,8 @@ async def evaluate(plugins: Declarations, context: MergeContext, digest: str, tx
         is_unordered=difference.is_unordered,
     )
     changed = await txn.unchecked(difference.load_object(txn, digest))
-    plan = await plan_merge(rule, changed, txn, None if mount is None else mount.prefix, context)
+    prefix = None if mount is None else mount.prefix
+    plan = await plan_merge(rule, changed, txn, prefix, context, progress_path=f"{PREFIX}/{REPLACED}/{digest}/progress")
     if difference.is_unordered:
         plan = replace(plan, remaining=[_describe_unordered(step, detail, own_name) for step, detail in plan.remaining])
     return Evaluation(difference=difference, path=path, kind=rule.kind, plan=plan, obstacle=obstacle)
@@ -151,7 +152,7 @@ async def _commit_plan(evaluation: Evaluation, digest: str, commit: Commit) -> b
             return False
         if plan.pages and not await write(plan.pages[-1], txn):
             return False
-        if any(step is not Step.RETIRE for step, _ in plan.taken):
+        if is_adoption:
             txn.delete(hold_path(difference.mount.prefix, difference.path, digest))
         if not plan.remaining:
             await delete_difference(txn, digest)

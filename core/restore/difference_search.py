@@ -187,7 +187,8 @@ class DifferenceSearch:
             completed=difference.completed,
             is_unordered=difference.is_unordered,
         )
-        return await plan_merge(rule, changed, state.begin(), state.prefix_of(difference.mount), context)
+        prefix = state.prefix_of(difference.mount)
+        return await plan_merge(rule, changed, state.begin(), prefix, context, progress_path=None)
 
     async def _read_changes(self, mount: MountRef, rule: MergeRule, changes: Changes) -> None:
         """Pass each record that may differ to `changes`.

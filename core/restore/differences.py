@@ -2,8 +2,9 @@
 
 Older releases ignore these records:
 
-local/restore/difference/<digest>    one object (`Difference`)
-local/restore/replaced/<digest>/<n>  its records in the replaced state, in parts
+local/restore/difference/<digest>         one object (`Difference`)
+local/restore/replaced/<digest>/<n>       its records in the replaced state, in parts
+local/restore/replaced/<digest>/progress  how far an interrupted adoption came
 """
 
 from __future__ import annotations

@@ -162,7 +162,7 @@ async def _add_format(view: StorageView, folder: str, name: str, record: Alphabe
 
 
 async def _changed_tokens(merge: Merge) -> AsyncIterator[tuple[str, tokens.Token | None]]:
-    async for path, record in paced(merge.changed.items()):
+    async for path, record in paced(sorted(merge.changed.items())):
         if path.startswith("token/"):
             yield path.rpartition("/")[2], decoded(tokens.Token, record)
 
@@ -175,10 +175,11 @@ async def _merge_tokens(merge: Merge) -> None:
     later = {}
     revived = []
     async for mark, token in _changed_tokens(merge):
-        serving = await find(merge.serving, f"token/{merge.name}/{mark}", tokens.Token)
+        path = f"token/{merge.name}/{mark}"
+        serving = await find(merge.serving, path, tokens.Token)
         if token is None and _is_valid(merge, serving):
             revived.append(mark)
-        elif token is not None and serving is None and _is_valid(merge, token):
+        elif token is not None and serving is None and _is_valid(merge, token) and path > merge.context.added_until:
             later[mark] = token
     if later and merge.propose(Step.ADOPT, f"tokens were created ({len(later):,})"):
         async for mark, token in paced(later.items()):
@@ -225,7 +226,15 @@ def _format_rule(kind: str) -> MergeRule:
 
 
 MERGE_RULES = (
-    MergeRule(kind="key", owned=_FOLDERS, bulk=_BULK, split=_split, merge=_merge, protects=_is_index),
+    MergeRule(
+        kind="key",
+        owned=_FOLDERS,
+        bulk=_BULK,
+        added_in_order=("token/",),
+        split=_split,
+        merge=_merge,
+        protects=_is_index,
+    ),
     _format_rule("alphabet"),
     _format_rule("template"),
 )

@@ -95,6 +95,8 @@ class UnsentPaths:
         return Response(data=asdict(result))
 
     async def _discard(self, ctx: ActionContext) -> Response:
+        if self._replication.has_primary_data:
+            await self._changes.prune_markers()
         await self._replication.transitions.discard_unsent()
         self._event("unsent_forgotten")
         return Response()

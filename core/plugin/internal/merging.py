@@ -79,6 +79,8 @@ class MergeContext:
     permitted: Collection[Step] = ()
     completed: Collection[Step] = ()
     """The steps of earlier runs. They are not repeated, even if their effect was undone since."""
+    added_until: str = ""
+    """The last record of the rule's `added_in_order` that an interrupted adoption wrote."""
     new_name: str = ""
     """The name for `Step.RECOVER`."""
     caller: str = ""
@@ -98,7 +100,9 @@ class Merge(Histories):
     def propose(self, step: Step, detail: str) -> bool:
         """Report a step to the operator, and return whether to take it. `detail` must not contain secrets."""
         completed = self.context.completed
-        if step in completed or (step is Step.ADOPT and Step.RECOVER in completed):
+        # If the order is unknown, a recovery under another name does not include the adoption.
+        is_recovered = Step.RECOVER in completed and not self.context.is_unordered
+        if step in completed or (step is Step.ADOPT and is_recovered):
             return False
         if step is Step.CONFIGURE and self.context.after_restore:
             return False
@@ -191,6 +195,8 @@ class MergeRule:
     merge: Callable[[Merge], Awaitable[None]]
     bulk: tuple[str, ...] = ()
     """The folders whose records may take several batches. They are added before the others, and deleted after them."""
+    added_in_order: tuple[str, ...] = ()
+    """Those of `bulk` whose records take effect one by one. `merge` adds them by path, after `added_until`."""
     protects: Callable[[Histories, str], Awaitable[bool]] | None = None
     """Returns whether a record that the rule does not own must not be copied either."""
     copies_unprotected: bool = False

@@ -31,7 +31,8 @@ from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.server.replication.unsent import credentials, tables
-from holdfast.server.replication.unsent.change import APPLIED, Change, Plan, add_once, plan_records
+from holdfast.server.replication.unsent.change import Change, Plan, add_once, plan_records
+from holdfast.server.replication.unsent.markers import APPLIED
 from holdfast.server.replication.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction

@@ -5,13 +5,12 @@ A change is the smallest group of unreplicated records that can be re-applied wi
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
 from holdfast.core.merge.planning import Page
-from holdfast.core.mounts.scope import ROOT
+from holdfast.server.replication.unsent.markers import Marker
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -20,10 +19,6 @@ Action = Literal["write", "delete", "revoke"]
 CHANGED_AT_PRIMARY = "the primary has changed it since the promotion"
 MAYBE_CHANGED_AT_PRIMARY = "the primary has another value, which may be newer"
 MAYBE_REMOVED_AT_PRIMARY = "the primary may have removed it on purpose"
-REMOVED_SINCE_APPLIED = "it was applied before, and the primary has removed it since"
-
-APPLIED = "applied"
-"""The area of the root namespace, shared and local, that marks what was added. Its records are empty."""
 
 
 @dataclass
@@ -37,6 +32,7 @@ class Plan:
     records: the records of a change that has several, for display.
     pages: for a merge, the writes of the permitted steps, which apply despite `conflict` and `blocked`.
     shares_batch: whether its only page may be committed together with other changes.
+    marker: for an addition, records with each batch of `writes` that it was applied.
     """
 
     action: Action
@@ -47,6 +43,7 @@ class Plan:
     records: Mapping[str, Action] = field(default_factory=dict)
     pages: Sequence[Page] | None = None
     shares_batch: bool = False
+    marker: Marker | None = None
 
     def put(self, path: str, value: bytes) -> None:
         """Add a write to the plan for re-applying an unreplicated change."""
@@ -88,17 +85,12 @@ class Change:
 
 
 async def add_once(plan: Plan, retained: Retained, path: str, txn: Transaction) -> None:
-    """Mark a plan's addition as applied, or make it a conflict if it was. Call this after adding the other writes.
+    """Give a plan's addition a marker, and make it a conflict if it was applied. Call this after adding the writes.
 
     path: a storage path that identifies the addition.
     """
-    digest = hashlib.sha256(f"{retained.epoch}/{path}".encode()).hexdigest()[:32]
-    area = ROOT.local(APPLIED) if path.startswith("local/") else ROOT.shared(APPLIED)
-    marker = f"{area}/{digest}"
-    if await txn.get(marker) is None:
-        plan.put(marker, b"")
-    else:
-        plan.conflict = plan.conflict or REMOVED_SINCE_APPLIED
+    plan.marker = await Marker.load(retained, path, txn)
+    plan.conflict = plan.conflict or plan.marker.find_conflict(plan.writes)
 
 
 async def plan_records(
@@ -113,7 +105,7 @@ async def plan_records(
     """
     plan = Plan("write")
     records: dict[str, Action] = {}
-    for path in sorted(paths, key=lambda path: retained.entries[path].revision):
+    for path in sorted(paths, key=retained.position_of):
         value, present = retained.value(path), await txn.get(path)
         if value != present:
             plan.writes[path] = value

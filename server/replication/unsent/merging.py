@@ -122,16 +122,21 @@ class MergedArea:
             await add_once(plan, self._retained, self._locate(min(self._paths)), txn)
         return plan
 
-    def _markers(self, changed: ChangedObject) -> dict[Step, str]:
+    def _marker_prefix(self, changed: ChangedObject) -> str:
         unsent = sorted(item for item in changed.records.items() if item[0] != COMPARED)
         digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, unsent))).hexdigest()
-        return {step: f"{self._area}/{_COMPLETED}/{digest[:32]}-{step}" for step in _ONCE}
+        return f"{self._area}/{_COMPLETED}/{digest[:32]}"
 
     async def plan_object(
         self, rule: MergeRule, changed: ChangedObject, txn: Transaction, mount_options: Mapping[str, str] | None = None
     ) -> Plan | None:
         """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
-        markers = self._markers(changed) if rule.marks_adoption else {}
+        markers: dict[Step, str] = {}
+        progress_path = None
+        if rule.marks_adoption:
+            prefix = self._marker_prefix(changed)
+            markers = {step: f"{prefix}-{step}" for step in _ONCE}
+            progress_path = f"{prefix}-progress"
         context = replace(
             self._context,
             synced=self._synced(),
@@ -140,7 +145,7 @@ class MergedArea:
             permitted={*self._context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
             completed=[step for step, path in markers.items() if await txn.get(path) is not None],
         )
-        merged = await plan_merge(rule, changed, txn, self._area, context)
+        merged = await plan_merge(rule, changed, txn, self._area, context, progress_path=progress_path)
         steps = {step for step, _ in (*merged.taken, *merged.remaining)}
         if not steps:
             return None

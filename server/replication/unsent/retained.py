@@ -51,6 +51,11 @@ class Retained:
         entry = self.entries.get(path)
         return None if entry is None else entry.value
 
+    def position_of(self, path: str) -> tuple[int, str]:
+        """Return a sort key for the order in which records were written."""
+        entry = self.entries.get(path)
+        return 0 if entry is None else entry.revision, path
+
     def is_new(self, path: str) -> bool:
         """Return whether the promoted cluster is known never to have received the record at a storage path."""
         entry = self.entries.get(path)

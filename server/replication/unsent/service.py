@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import islice
@@ -16,9 +16,10 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
 from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.restore.records import Declarations
-from holdfast.proto.errors import Conflict, InvalidArgument, NotFound
+from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotFound
 from holdfast.server.replication.unsent.catalog import Catalog
 from holdfast.server.replication.unsent.change import Change, Plan
+from holdfast.server.replication.unsent.markers import prune_some
 from holdfast.server.replication.unsent.retained import open_retained
 from holdfast.storage.batch import Batch
 from holdfast.storage.feature_level import FeatureLevel
@@ -34,6 +35,8 @@ LISTED_MAX = 1000
 BATCH_CHANGES, BATCH_BYTES = 50, 512 * 1024
 ATTEMPTS = 5
 RECORDS_SHOWN_MAX = 100
+
+_PRUNE_TIMEOUT_S = 5.0
 
 _RECORD_OVERHEAD_BYTES = 4096
 """An upper bound on a record's key and envelope."""
@@ -153,6 +156,15 @@ class UnsentChanges:
             result.more = position < len(changes)
         return result
 
+    async def prune_markers(self) -> None:
+        """Delete the markers of what was applied, before the changes are discarded. Gives up on an absent primary."""
+        with suppress(HoldfastError, TimeoutError):
+            async with asyncio.timeout(_PRUNE_TIMEOUT_S), open_retained(self._parts(), self._open_keyring) as forks:
+                # Only a former primary knows of creations. A secondary must leave the markers for that cluster.
+                for epoch in sorted({retained.epoch for retained in forks if retained.created}):
+                    while await prune_some(txn := self._begin(), epoch):
+                        await self._commit(txn.batch())
+
     async def _apply_batch(self, changes: Sequence[Change], result: ApplyResult, force: bool) -> int:  # noqa: FBT001
         """Re-apply as many changes as fit in a batch. Returns how many were handled; 0 if a precondition failed."""
         txn = self._begin()
@@ -216,12 +228,14 @@ class UnsentChanges:
 
     async def _commit_pages(self, pages: Sequence[dict[str, bytes | None]], planned: Transaction) -> bool:
         """Commit a change that is too large for one batch, unless its records have changed since it was planned."""
+        written: dict[str, bytes | None] = {}
         for page in pages:
             txn = self._begin()
             for path in page:
-                if await txn.get(path) != await planned.get(path):
+                if await txn.get(path) != (written[path] if path in written else await planned.get(path)):
                     return False
             _write(txn, page)
+            written = page
             if not await self._commit(txn.batch()):
                 return False
         return True
@@ -273,6 +287,9 @@ def _paginate(plan: Plan) -> list[dict[str, bytes | None]]:
             size = 0
         pages[-1][path] = value
         size += length
+    if plan.marker is not None:
+        for page in pages:
+            page[plan.marker.path] = plan.marker.encode(page, is_last=page is pages[-1])
     return pages
 
 

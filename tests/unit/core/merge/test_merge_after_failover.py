@@ -1,5 +1,7 @@
 """`unsent apply` adds key material, and never replaces any."""
 
+import itertools
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -7,8 +9,13 @@ from support.node.core_node import CoreNode
 from support.node.failover import Failover
 
 from holdfast.core.merge import planning
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.plugin.walking import scan_tree
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from holdfast.server.replication.unsent import service
+from holdfast.server.replication.unsent.markers import APPLIED
 from holdfast.storage.batch import Batch
+from holdfast.storage.transaction import Transaction
 
 KEY = "transit/keys/x"
 TEXT = "aGk="
@@ -200,3 +207,68 @@ async def test_repeated_apply_does_not_recreate_a_deleted_oidc_key() -> None:
     await sites.unsent.apply()
     await sites.paris.ask("delete", "identity/oidc/key/x")
     assert await sites.listed() == {}
+
+
+def interrupt_after(sites: Failover, count: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make one commit fail, after this many."""
+    commit = sites.commit
+    numbers = itertools.count()
+
+    async def commit_or_fail(batch: Batch) -> bool:
+        if next(numbers) == count:
+            raise Unavailable("interrupted")
+        return await commit(batch)
+
+    monkeypatch.setattr(sites, "commit", commit_or_fail)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_interrupted_addition_continues_unless_a_part_was_deleted(
+    is_deleted: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service, "BATCH_BYTES", 1)
+    sites = await start("pki", "pki/roles/common")
+    for name in "abcd":
+        await sites.london.ask("update", f"pki/roles/{name}")
+    interrupt_after(sites, 3, monkeypatch)
+    with pytest.raises(Unavailable):
+        await sites.unsent.apply("pki")
+    assert "d" not in (await sites.paris.ask("list", "pki/roles"))["keys"]
+    if is_deleted:
+        await sites.paris.ask("delete", "pki/roles/a")
+    await sites.unsent.apply("pki")
+    assert ("a" in (await sites.paris.ask("list", "pki/roles"))["keys"]) != is_deleted
+    assert await sites.listed() == ({"pki/": "write conflict"} if is_deleted else {})
+
+
+async def test_interrupted_adoption_does_not_recreate_a_deleted_token(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def decodes(token: str) -> bool:
+        with suppress(InvalidArgument, NotFound):
+            return bool(await sites.paris.ask("update", "transform/decode/r", {"value": token}))
+        return False
+
+    monkeypatch.setattr(planning, "_PAGE_BYTES", 1)
+    sites = await start("transform", "transform/transformation/card", type="tokenization", allowed_roles="r")
+    for node in (sites.london, sites.paris):
+        await node.ask("update", "transform/role/r", {"transformations": "card"})
+    tokens = [(await sites.london.ask("update", "transform/encode/r", {"value": v}))["encoded_value"] for v in "abcde"]
+    interrupt_after(sites, 5, monkeypatch)
+    with pytest.raises(Unavailable):
+        await sites.unsent.apply("transform/transformation")
+    deleted, *_ = [token for token in tokens if await decodes(token)]
+    await sites.paris.ask("delete", "transform/tokens/r", {"token": deleted})
+    await sites.unsent.apply("transform/transformation")
+    assert [token for token in tokens if not await decodes(token)] == [deleted]
+
+
+@pytest.mark.parametrize("is_former_primary", [False, True])
+async def test_former_primary_prunes_the_markers_and_nothing_returns(is_former_primary: bool) -> None:
+    sites = await start()
+    tokens = [(await sites.london.auth("auth/token/create", {"policies": "default"}))["client_token"] for _ in "abc"]
+    await sites.unsent.apply()
+    await sites.paris.ask("update", "auth/token/revoke", {"token": tokens[0]})
+    sites.knows_creations = is_former_primary
+    await sites.unsent.prune_markers()
+    txn = Transaction(sites.paris.consensus, sites.paris.barrier)
+    assert len([name async for name in scan_tree(txn, ROOT.local(APPLIED))]) == (1 if is_former_primary else 3)
+    assert set((await sites.listed()).values()) == {"write conflict"}  # as at a cluster that still retains them
