@@ -36,6 +36,8 @@ class Restoring(NamedTuple):
     """As it was saved, before any merge with this cluster's records."""
     restore_id: bytes
     """The record that this restore stores in the clear."""
+    revision: int
+    """That of the replaced state."""
     may_be_ahead: bool
     """Whether the snapshot may have writes that never reached this cluster's log, or that the log has lost."""
 

@@ -227,7 +227,11 @@ class Restorer:
             with closing(keyring):
                 barrier = None if restoration.replace_keys else self._seal.barrier
                 restoring = Restoring(
-                    spool.path(restoration.sha256), head.metadata, identity.value, may_be_ahead=self._may_be_ahead(head)
+                    path=spool.path(restoration.sha256),
+                    metadata=head.metadata,
+                    restore_id=identity.value,
+                    revision=state.applied.index + state.ahead,
+                    may_be_ahead=self._may_be_ahead(head),
                 )
                 amendments = await self._compare(restoring, keyring, barrier)
         records = dict(amendments.records)

@@ -28,7 +28,7 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_search import DifferenceSearch, State
-from holdfast.core.restore.lineage import Position
+from holdfast.core.restore.lineage import Lineage, Position
 from holdfast.core.restore.obligations import adopt_obligations, list_unmigrated, list_unrecorded
 from holdfast.core.restore.past import Past
 from holdfast.core.restore.records import (
@@ -72,12 +72,12 @@ class Comparison:
         replaced: Begin,
         snapshot: Begin,
         position: Position,
-        restore_id: bytes,
+        restore: Lineage,
         may_be_ahead: bool,
         now: datetime,
         random_bytes: Callable[[int], bytes],
     ) -> None:
-        """position: where the snapshot was saved. `Restoring` describes `restore_id` and `may_be_ahead`."""
+        """position: where the snapshot was saved. restore: identifies this one. may_be_ahead: see `Restoring`."""
         self.writes: dict[str, bytes | None] = {}
         """The changes to the snapshot, by storage path; None deletes."""
         self.is_complete = True
@@ -85,7 +85,7 @@ class Comparison:
         self._replaced = replaced
         self._snapshot = snapshot
         self._position = position
-        self._restore_id = restore_id
+        self._restore = restore
         self._may_be_ahead = may_be_ahead
         self._now = now
         self._random_bytes = random_bytes
@@ -137,7 +137,7 @@ class Comparison:
             await self._keep_differences(enabled)
 
     async def _keep_differences(self, replaced_mounts: dict[str, MountRef]) -> None:
-        past = Past(self._position, self._restore_id, is_noted=self.is_complete)
+        past = Past(self._position, self._restore, is_noted=self.is_complete)
         with self._tolerating_errors():
             await past.load(self._replaced, self._snapshot, may_be_ahead=self._may_be_ahead)
         search = DifferenceSearch(

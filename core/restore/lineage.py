@@ -23,6 +23,9 @@ from holdfast.storage.transaction import Transaction
 
 LINEAGE_PATH = f"{PREFIX}/lineage"
 
+_RESTORE_ENTRIES_MAX = 2
+"""The log entries after a comparison: the safety copy's, and the restore. Another restore needs two of its own."""
+
 
 class Position(msgspec.Struct, frozen=True, kw_only=True):
     """Where a snapshot was saved."""
@@ -45,6 +48,8 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
 
     branch: bytes = b""
     """The ID of the last restore; empty without one."""
+    compared_at: int = 0
+    """The revision of the state that this restore replaced."""
     ancestors: tuple[Position, ...] = ()
     """The restored snapshots from which the state descends, the oldest first."""
     noted_branches: tuple[bytes, ...] = ()
@@ -80,7 +85,7 @@ async def load_lineage(txn: Transaction) -> Lineage:
     branch = await txn.get_in_clear(restore_id.KEY) or b""
     if branch == stored.branch:
         return stored
-    if stored.branch and not restore_id.is_digest(branch):  # a failover keeps only the restore's revision
+    if stored.branch and _is_promoted_from(stored, branch):
         return stored
     # An older release restored this state, or one that could not compare it, so the record is the snapshot's.
     ancestors = stored.ancestors
@@ -90,9 +95,16 @@ async def load_lineage(txn: Transaction) -> Lineage:
     return Lineage(branch=branch, ancestors=ancestors)
 
 
-def descend(snapshot: Lineage, position: Position, branch: bytes) -> Lineage:
-    """Return the lineage after the restore of a snapshot. branch: the restore's ID."""
-    return Lineage(branch=branch, ancestors=(*snapshot.ancestors, replace(position, branch=snapshot.branch)))
+def _is_promoted_from(lineage: Lineage, branch: bytes) -> bool:
+    """Return whether a promoted cluster's ID, which is only a revision, is that of the lineage's restore."""
+    if restore_id.is_digest(branch):
+        return False
+    return 0 < int.from_bytes(branch, "big") - lineage.compared_at <= _RESTORE_ENTRIES_MAX
+
+
+def descend(snapshot: Lineage, position: Position, restore: Lineage) -> Lineage:
+    """Return the lineage after the restore of a snapshot. restore: identifies that restore."""
+    return replace(restore, ancestors=(*snapshot.ancestors, replace(position, branch=snapshot.branch)))
 
 
 def relate(replaced: Lineage, restored: Lineage, *, may_be_ahead: bool) -> Relation:

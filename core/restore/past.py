@@ -19,13 +19,13 @@ from holdfast.storage.transaction import Transaction
 class Past:
     """The order stays unknown unless `load` succeeds. is_noted: False if the comparison cannot see every record."""
 
-    def __init__(self, position: Position, restore_id: bytes, *, is_noted: bool) -> None:
+    def __init__(self, position: Position, restore: Lineage, *, is_noted: bool) -> None:
         self.order = Order.UNKNOWN
         self.forked = position.saved
         self.rewound = RewoundRecords()
         self.dropped = DroppedRecords(None)
         self._position = position
-        self._restored = Lineage(branch=restore_id)
+        self._restored = restore
         self._noted_branches: tuple[bytes, ...] = ()
         self._is_noted = is_noted
         self._may_run_older_release = True
@@ -34,7 +34,7 @@ class Past:
         self, replaced: Callable[[], Transaction], snapshot: Callable[[], Transaction], *, may_be_ahead: bool
     ) -> None:
         """Read both states. Raises BadRecord."""
-        self._restored = descend(await load_lineage(snapshot()), self._position, self._restored.branch)
+        self._restored = descend(await load_lineage(snapshot()), self._position, self._restored)
         self._may_run_older_release = not compatibility.orders_restores(await replaced().feature_level())
         lineage = await load_lineage(replaced())
         dropped = await replaced().get(DROPPED_PATH)

@@ -10,7 +10,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.snapshot.amendments import Amendments, Restoring
 from holdfast.core.plugin.names import paced
 from holdfast.core.restore.comparison import Comparison
-from holdfast.core.restore.lineage import Position
+from holdfast.core.restore.lineage import Lineage, Position
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import Unavailable
 from holdfast.server.snapshots.indexed_file import IndexedFile
@@ -46,7 +46,7 @@ class SnapshotComparer:
             position=Position(
                 cluster_id=metadata.cluster_id, index=metadata.index, saved=datetime.fromisoformat(metadata.created)
             ),
-            restore_id=restoring.restore_id,
+            restore=Lineage(branch=restoring.restore_id, compared_at=restoring.revision),
             may_be_ahead=restoring.may_be_ahead,
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,

@@ -319,3 +319,48 @@ def test_failover_does_not_hide_a_restore_by_an_older_release() -> None:
         assert await listed(new) == [f"manual {KEY}"]
 
     run_with_plugins(test, TransitEngine, count=2)
+
+
+@pytest.mark.parametrize("is_downgraded", [False, True])
+def test_lineage_counts_after_a_failover_only_if_the_last_restore_wrote_it(is_downgraded: bool) -> None:
+    async def test(old: Site, new: Site) -> None:
+        await new.follow(old)
+        await old.write("sys/mounts/transit", type="transit")
+        await restore(old, await save(old))
+        snapshot = await save(old)
+        await old.write(KEY)
+        copy = await save(old)
+        if is_downgraded:
+            with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):
+                await restore(old, snapshot)
+            await send_differences(old, "dismiss")
+        else:
+            await delete_key(old)
+        await asyncio.sleep(20)
+        old.cluster.crash()
+        await new.recover(f"{DR}/secondary/promote", force=True)
+        await restore(new, copy)
+        assert await listed(new) == [f"{'manual' if is_downgraded else 'retire'} {KEY}"]
+
+    run_with_plugins(test, TransitEngine, count=2)
+
+
+@on_one_node
+async def test_recovery_under_another_name_leaves_the_adoption_and_its_hold(site: Site) -> None:
+    await site.write(f"{KEY}/config", auto_rotate_period="1h")
+    snapshot = await save(site)
+    await site.write(f"{KEY}/rotate")
+    copy = await save(site)
+    with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):  # as an older release restores
+        await restore(site, snapshot)
+    await send_differences(site, "dismiss")
+    for _ in range(2):
+        await site.write(f"{KEY}/rotate")
+    ciphertext = (await site.write("transit/encrypt/x", plaintext=TEXT))["ciphertext"]
+    await restore(site, copy)
+    await send_differences(site, recover_as="y")
+    await pass_time(site, 3600)
+    assert (await read(site, KEY))["latest_version"] == 2
+    await send_differences(site, recover_as="x")
+    assert (await site.write("transit/decrypt/x", ciphertext=ciphertext))["plaintext"] == TEXT
+    assert await listed(site) == []
