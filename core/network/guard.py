@@ -18,7 +18,8 @@ one exempt path, `sys/network-rules/break-glass`. All rules are then reported as
 does not, since it needs no token.
 
 Rejected: always allowing loopback (behind a local proxy, every client is loopback); an admin socket (root on one
-machine would replace a quorum of share holders); a stored cluster-wide report (a write per denied read).
+machine would replace a quorum of share holders); a stored cluster-wide report (a write per denied read); a local
+suspension at a performance secondary without its primary (the primary could neither list nor end it).
 """
 
 from __future__ import annotations

@@ -251,7 +251,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} is in a drill, so it revokes, rotates and saves nothing. Discard it or end the drill."
-          runbook: docs/operations/recovery-drills.md
+          runbook: docs/operations/drills.md#the-drill-state
       - alert: HoldfastInconsistentRecords
         expr: |
           max by (job) (holdfast_inconsistent_records) > 0
@@ -346,7 +346,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "External systems may differ from a restored snapshot. Run holdfast operator raft snapshot repair."
-          runbook: docs/operations/restore-repair.md
+          runbook: docs/operations/restore-reference.md#the-repair
       - alert: HoldfastLeasesNotRevoked
         expr: max by (job) (holdfast_lease_revocation_overdue_seconds > 600 or holdfast_leases_irrevocable > 0)
         for: 5m

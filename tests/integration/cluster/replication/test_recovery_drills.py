@@ -1,4 +1,4 @@
-"""docs/operations/recovery-drills.md as an operator types it, against real nodes and a real database."""
+"""docs/operations/drills.md as an operator types it, against real nodes and a real database."""
 
 import json
 import os
@@ -24,7 +24,7 @@ from holdfast.client.replication import DR, operation_token
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).resolve().parents[4] / "docs/operations/recovery-drills.md").read_text()
+PAGE = (Path(__file__).resolve().parents[4] / "docs/operations/drills.md").read_text()
 
 
 def block(name: str) -> str:
