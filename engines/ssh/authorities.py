@@ -15,6 +15,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import Reference
@@ -73,8 +74,10 @@ async def load_issuer(view: StorageView, reference: str = DEFAULT, *, field: str
     if reference != DEFAULT:
         raise InvalidArgument("no issuer has this ID or name: list them at issuers/", field=field)
     if await view.list("issuers", limit=1):
-        raise InvalidArgument("no default issuer is configured: choose one at config/issuers")
-    raise InvalidArgument("keys haven't been configured yet: create a CA at config/ca")
+        raise InvalidArgument(
+            "no default issuer is configured: choose one at config/issuers", details=MISSING_PREREQUISITE
+        )
+    raise InvalidArgument("keys haven't been configured yet: create a CA at config/ca", details=MISSING_PREREQUISITE)
 
 
 async def is_default(view: StorageView, authority: Authority) -> bool:

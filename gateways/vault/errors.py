@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 from holdfast.core.binary.translation import PLUGIN_DATA, PLUGIN_STATUS
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.internal_errors import failure_status
 from holdfast.gateways.vault.requests import WITH_BODY, WRITING
@@ -52,6 +53,7 @@ class _Case(NamedTuple):
     status: overrides the status of the class.
     writes: True for writes only, False for reads only, None for both.
     field: must equal the parameter that the error names, if given.
+    kind: details that the error must have.
     """
 
     error: type[HoldfastError]
@@ -60,9 +62,11 @@ class _Case(NamedTuple):
     status: int | None = None
     writes: bool | None = None
     field: str = ""
+    kind: Mapping[str, str] = {}
 
 
 _NOT_WRAPPED = "wrapping token is not valid or does not exist"
+_NO_SSH_CA = "keys haven't been configured yet"
 _MOUNTS = Routes("sys: mounts/{path...} auth/{path...}")
 _MOUNT_TUNING = Routes("sys: mounts/{path...}/tune")
 _AUTH_TUNING = Routes("sys: auth/{path...}/tune")
@@ -102,12 +106,13 @@ _CASES: Sequence[_Case] = (
     _Case(InvalidArgument, TAKES_WRAPPING_TOKEN, _NOT_WRAPPED),
     _Case(InvalidArgument, Routes("pki: issuer/{any...}"), "", 500, field="issuer"),  # only in Vault mode
     _Case(InvalidArgument, Routes("pki: key/{key}"), "", 500, writes=False, field="key"),
+    _Case(InvalidArgument, Routes("ssh: config/ca"), _NO_SSH_CA, writes=False, kind=MISSING_PREREQUISITE),
     _Case(Conflict, Routes("kv: data/{path...}"), "check-and-set parameter did not match the current version"),
 )
 """The first rule that matches applies."""
 
-_WHOLE_MESSAGES = frozenset({"lease not found"})
-"""The phrases that are sent without an explanation, because Vault Secrets Operator compares the whole message."""
+_WHOLE_MESSAGES = frozenset({"lease not found", _NO_SSH_CA})
+"""The phrases that are sent without an explanation, because Vault Secrets Operator or Terraform compares them whole."""
 
 _NO_OP_SUCCESSES: Sequence[tuple[type[HoldfastError], Container[str], Routes]] = (
     (NotFound, WITH_BODY, Routes("auth/token: revoke revoke-accessor", "auth/approle: role/{role}/secret-id/lookup")),
@@ -190,6 +195,8 @@ def _find_vault_phrase(error: HoldfastError, route: ResolvedRoute, *, writes: bo
         if not isinstance(error, case.error) or case.writes not in (None, writes):
             continue
         if case.field and case.field != getattr(error, "field", ""):
+            continue
+        if not case.kind.items() <= error.details.items():
             continue
         if (captures := case.routes.match(route)) is not None:
             return case.phrase.format_map(captures), case.status

@@ -12,6 +12,8 @@ from support.terraform.fixtures import Fixtures, Shared
 from support.terraform.workspace import ERROR, Outcome, Workspace
 from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
+_AFTER_DELETION = "plan after a deletion outside Terraform"
+
 
 def compare(cases: Sequence[Case], folder: Path) -> Iterator[str]:
     """Describe each failure. The cases must have at most one of each cluster-wide setting."""
@@ -33,7 +35,9 @@ def compare(cases: Sequence[Case], folder: Path) -> Iterator[str]:
             yield f"{case.address}: the case is wrong, because Vault rejects it: {mistake[ERROR]:.600}"
             continue
         for step, outcome in on_holdfast.outcomes.items():
-            if step != "import" or not case.overrides.without_vault:
+            if step == _AFTER_DELETION:
+                yield from _other_recovery(case, step, outcome, on_vault.outcomes[step])
+            elif step != "import" or not case.overrides.without_vault:
                 yield from _worse(case, step, outcome, on_vault.outcomes[step])
             if case.address in on_holdfast.outcomes["apply"]:
                 break
@@ -69,7 +73,9 @@ class _Run:
         self.outcomes["import"] = self._imports.plan()
 
     def destroy(self) -> None:
+        """Delete the objects, and plan with a state that still has them."""
         self.outcomes["destroy"] = self.workspace.destroy()
+        self.outcomes[_AFTER_DELETION] = self.workspace.plan()
 
 
 def _plan_after_import(vault: RaftVault, snapshot: Path, folder: Path) -> Outcome:
@@ -97,3 +103,11 @@ def _worse(case: Case, step: str, holdfast: Outcome, vault: Outcome) -> Iterator
     }
     if found and ERROR not in tolerated:
         yield f"{case.address}: {step}: " + "; ".join(f"{name} {text:.600}".strip() for name, text in found.items())
+
+
+def _other_recovery(case: Case, step: str, holdfast: Outcome, vault: Outcome) -> Iterator[str]:
+    """Describe a plan that differs from Vault's. One with fewer changes has overlooked the deletion."""
+    expected = {"create": ""} if case.overrides.without_vault else vault.get(case.address, {})
+    found = holdfast.get(case.address, {})
+    if ERROR not in expected and found.keys() != expected.keys():
+        yield f"{case.address}: {step}: {found or 'no change'!s:.600}, instead of {expected or 'no change'!s:.600}"

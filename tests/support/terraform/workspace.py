@@ -65,11 +65,17 @@ class Workspace:
         return _unfinished(self._addresses() - self.state().keys(), errors) | errors
 
     def destroy(self) -> Outcome:
+        """Delete the objects, but keep them in the state, as if someone had deleted them outside Terraform."""
+        file = self.folder / "terraform.tfstate"
+        state = file.read_bytes()
         errors = self._errors("destroy", "-auto-approve", "-refresh=false")
-        return _unfinished(self.state(), errors) | errors
+        outcome = _unfinished(self.state(), errors) | errors
+        file.write_bytes(state)
+        return outcome
 
     def plan(self) -> Outcome:
         """Return the changes that a plan has, apart from imports."""
+        (self.folder / "plan").unlink(missing_ok=True)
         errors = self._errors("plan", "-out=plan")
         planned = json.loads(self._run("show", "-json", "plan") or "{}").get("resource_changes", ())
         changes = {item["address"]: _describe(item["change"]) for item in planned}

@@ -4,6 +4,7 @@ import json
 
 import msgspec
 import pytest
+from support.node.core_node import CoreNode
 
 from holdfast.common import json_codec
 from holdfast.core.mounts.resolved_route import resolve_route
@@ -11,6 +12,7 @@ from holdfast.core.mounts.table import NO_ROUTE, Kind, MountTable, new_mount
 from holdfast.core.pipeline.failures import FAILED_IN
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
 from holdfast.core.request import Operation, RawBody, Response
+from holdfast.engines.ssh import SshEngine
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault import errors, responses
 from holdfast.gateways.vault.differences import explain_unsupported
@@ -32,7 +34,7 @@ from holdfast.proto.errors import (
     Unimplemented,
 )
 
-MOUNTS = {"secret/": "kv", "db/": "database", "team/db/": "database", "auth/corp/": "ldap"} | {
+MOUNTS = {"secret/": "kv", "db/": "database", "team/db/": "database", "auth/corp/": "ldap", "ssh/": "ssh"} | {
     f"{prefix}{engine}/": engine for prefix in ("", "auth/") for engine in ("aws", "gcp", "kubernetes", "ldap")
 }
 
@@ -274,3 +276,17 @@ def test_renewing_an_expired_lease_fails_with_exactly_vaults_message() -> None:
 @pytest.mark.parametrize(("path", "expected"), [("kubernetes/check", NO_CONTENT), ("secret/check", NOT_FOUND)])
 def test_successful_connection_check_is_not_reported_as_missing(path, expected):
     assert responses.build_response(Response(), Operation.READ, route_of(path), "id") == expected
+
+
+async def test_missing_ssh_ca_has_exactly_the_message_that_terraform_compares() -> None:
+    node = await CoreNode(engines=[SshEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+    for path in ("ssh/config/ca", "ssh/issuer/default"):
+        await node.ask("update", "ssh/config/ca", {"key_type": "ed25519"})
+        await node.ask("update", "ssh/issuers/import", {"key_type": "ed25519"})
+        await node.ask("delete", path)
+        with pytest.raises(InvalidArgument) as missing:
+            await node.ask("read", "ssh/config/ca")
+        status, body, *_ = error_response(missing.value, "ssh/config/ca")
+        assert (status, json.loads(body)["errors"]) == (400, ["keys haven't been configured yet"])
+    assert json.loads(error_response(InvalidArgument("other"), "ssh/config/ca")[1])["errors"] == ["other"]
