@@ -124,16 +124,27 @@ async def fetch_discovery_document(ctx: HandlerContext, view: StorageView, confi
     return await fetches.discovery.get(ctx.now, provider, config.discovery_url, config.ca_pem)
 
 
-def check_discovered_url(url: str, discovery_url: str) -> str:
-    """Return a URL that the provider supplied. It may lack TLS only if the operator configured the provider without."""
+def check_discovered_url(url: object, name: str, discovery_url: str) -> str:
+    """Return the URL that the provider supplied as `name`. Raises InvalidArgument.
+
+    It may lack TLS only if the operator configured the provider without.
+    """
+    if not url:
+        raise InvalidArgument(
+            f"the provider's discovery document has no {name}: check the provider's configuration",
+            field="oidc_discovery_url",
+        )
     check = check_http_url if url_risks("oidc_discovery_url", discovery_url) else check_url
-    return check(url, "oidc_discovery_url")
+    try:
+        return check(str(url), f"the provider's {name}")
+    except InvalidArgument as error:
+        raise InvalidArgument(error.message, field="oidc_discovery_url") from None
 
 
 def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
     """Fetch the JWKS as JSON. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
     if discovery_url:
-        jwks_url = check_discovered_url(str(provider(discovery_url, ca_pem).get("jwks_uri", "")), discovery_url)
+        jwks_url = check_discovered_url(provider(discovery_url, ca_pem).get("jwks_uri"), "jwks_uri", discovery_url)
     keys = fetch_json(_WHO, jwks_url, ca_pem, redirects=_REDIRECTS_MAX)
     try:
         parse(json.dumps(keys))

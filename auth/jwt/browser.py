@@ -120,7 +120,8 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         "state": sealed(ctx, config, state),
         **({} if is_implicit(config) else {"code_challenge": challenge, "code_challenge_method": "S256"}),
     }
-    url = key_source.check_discovered_url(str(discovery.get("authorization_endpoint", "")), config.discovery_url)
+    endpoint = discovery.get("authorization_endpoint")
+    url = key_source.check_discovered_url(endpoint, "authorization_endpoint", config.discovery_url)
     return f"{url}{'&' if split(url, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
 
 
@@ -177,8 +178,8 @@ async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, 
         "code_verifier": state.verifier,
         "client_id": config.client_id,
     }
-    url = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
-    key_source.check_discovered_url(url, config.discovery_url)
+    discovery = await key_source.fetch_discovery_document(ctx, view, config)
+    url = key_source.check_discovered_url(discovery.get("token_endpoint"), "token_endpoint", config.discovery_url)
     return tokens_in(await post_as_client(ctx, view, config, url, tuple(body.items())), "the authorization code")
 
 

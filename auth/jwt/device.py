@@ -49,7 +49,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         raise Rejected(
             "the provider returned no device code: check that it allows the device flow for this client"
         ) from None
-    url = key_source.check_discovered_url(presented[0], config.discovery_url)
+    url = key_source.check_discovered_url(presented[0], "verification_uri", config.discovery_url)
     sealed = browser.sealed(ctx, config, state)
     return {"auth_url": url, "user_code": presented[1], "poll_interval": str(every_s), "state": sealed}
 
@@ -73,4 +73,4 @@ async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name
     url = str((await key_source.fetch_discovery_document(ctx, view, config)).get(name, ""))
     if not url:
         raise Rejected(f"the provider has no {name}, so it does not support the device flow")
-    return key_source.check_discovered_url(url, config.discovery_url)
+    return key_source.check_discovered_url(url, name, config.discovery_url)

@@ -69,7 +69,7 @@ async def _fetch_claims(
     url = (await key_source.fetch_discovery_document(ctx, view, config)).get("userinfo_endpoint")
     if not url:
         return {}
-    url = key_source.check_discovered_url(str(url), config.discovery_url)
+    url = key_source.check_discovered_url(url, "userinfo_endpoint", config.discovery_url)
     if not (access_token.isascii() and access_token.isprintable()):
         raise LoginRejected("the access token is malformed")
     with in_lane("userinfo"):  # it may hang while the token endpoint on its host responds

@@ -375,8 +375,9 @@ RESPONSES: Sequence[Change] = (
     ),
     Change(
         "internal errors",
-        "An unreachable database, directory, RabbitMQ, Kubernetes, GitHub, AWS or Google Cloud causes status 503, a"
-        " missing configuration, CA or key 400 or 404, and deleting a missing `ldap` static role 204.",
+        "An unreachable database, directory, RabbitMQ, Kubernetes, GitHub, AWS or Google Cloud causes status 503, as"
+        " does configuring an unreachable JWT issuer. A missing configuration, CA or key causes 400 or 404, and"
+        " deleting a missing `ldap` static role 204.",
         "These and a few invalid requests get Vault's status, which is mostly 500, and 400 for STS during a login. The"
         " message is the same.",
         VAULT_ONLY,

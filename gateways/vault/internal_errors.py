@@ -43,6 +43,8 @@ _BLAMES_REQUEST = Routes(
     "gcp: roleset/{name} impersonated-account/{name}",
     "auth/aws: role/{role}",
     "auth/gcp: login",
+    "auth/jwt: config",
+    "auth/oidc: config",
 )
 """The routes at which an unavailable external system is an invalid request (status 400)."""
 

@@ -33,7 +33,7 @@ SIGNING = (
 
 def test_internal_errors(servers: Servers) -> None:
     with servers.compare("internal-errors") as api:
-        for name in ("approle", "aws", "azure", "gcp", "github", "kerberos", "ldap", "userpass"):
+        for name in ("approle", "aws", "azure", "gcp", "github", "jwt", "kerberos", "ldap", "oidc", "userpass"):
             api.post(f"sys/auth/{name}", type=name)
         for name in ("database", "gcp", "ldap", "pki", "rabbitmq", "transit"):
             api.post(f"sys/mounts/{name}", type=name)
@@ -74,6 +74,8 @@ def test_internal_errors(servers: Servers) -> None:
         for path in SIGNING:
             api.reject(f"pki/{path}")
 
+        api.reject("auth/jwt/config", jwks_url=f"https://{CLOSED}/keys")
+        api.reject("auth/oidc/config", oidc_discovery_url=f"https://{CLOSED}")
         api.reject("database/config/closed", **DATABASE)
         for server in servers.all:  # the warnings about these connections differ
             for path, body in {

@@ -173,6 +173,6 @@ async def test_keys_that_were_fetched_without_tls_are_not_used_once_that_is_forb
 
 
 def test_a_provider_with_tls_cannot_redirect_the_node_to_plain_http() -> None:
-    assert check_discovered_url(f"{HTTP}/keys", HTTP)
+    assert check_discovered_url(f"{HTTP}/keys", "jwks_uri", HTTP)
     with pytest.raises(InvalidArgument, match="must begin with https://"):
-        check_discovered_url(f"{HTTP}/keys", "https://remote.invalid")
+        check_discovered_url(f"{HTTP}/keys", "jwks_uri", "https://remote.invalid")

@@ -9,6 +9,7 @@ import pytest
 from support.fakes.issuer import Issuer, issuer
 from support.node.core_node import CoreNode
 
+from holdfast.auth.common import jwt_keys
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI, VALID_S
 from holdfast.cluster.runtime import Runtime
@@ -193,3 +194,21 @@ async def test_an_id_token_without_the_groups_claim_is_rejected(provider: Issuer
     await finish(node, await begin(node, provider, groups=["ops"]))
     with pytest.raises(Unauthenticated):
         await finish(node, await begin(node, provider))
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "message"),
+    [(None, "document has no authorization_endpoint"), ("ftp://127.0.0.1", "provider's authorization_endpoint must")],
+)
+async def test_unusable_endpoint_is_named(
+    provider: Issuer, monkeypatch: pytest.MonkeyPatch, endpoint: str | None, message: str
+) -> None:
+    node = await node_with(provider)
+    fetch = jwt_keys.fetch_discovery_document
+
+    async def fetch_changed(*arguments: Any) -> dict[str, Any]:
+        return await fetch(*arguments) | {"authorization_endpoint": endpoint}
+
+    monkeypatch.setattr(jwt_keys, "fetch_discovery_document", fetch_changed)
+    with pytest.raises(InvalidArgument, match=message):
+        await begin(node, provider)
