@@ -79,10 +79,11 @@ async def _import(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields.get("issuer_name") or ctx.data.get("issuer_name") or ""
     authority = await default_ca.from_request(ctx)
     existing = await authorities.find_issuer(view, authority.id)
-    if existing is None and len(await authorities.load_all(view)) >= ISSUERS_MAX:
+    count = len(await authorities.load_all(view))
+    if existing is None and count >= ISSUERS_MAX:
         raise FailedPrecondition(f"the mount has {ISSUERS_MAX} issuers, which is the limit: delete a retired one")
     authority = existing or await _with_name(view, authority, name)
-    if ctx.data["set_default"]:
+    if ctx.data["set_default"] or count == 0:
         await _make_default(ctx, view, authority)
     else:
         await authorities.store(view, authority)
@@ -182,7 +183,10 @@ def _to_response(ctx: HandlerContext, authority: Authority) -> dict[str, Any]:
 
 _NAME_HELP = "The name of the issuer."
 _SETTINGS = {"issuer_name": Text(_NAME_HELP), "enabled": Boolean("Whether the issuer signs certificates.")}
-_IMPORT = {**default_ca.AUTHORITY, "set_default": Boolean("Make it the default issuer at once.", default=False)}
+_IMPORT = {
+    **default_ca.AUTHORITY,
+    "set_default": Boolean("Make it the default issuer at once, as a mount's first issuer always is.", default=False),
+}
 _REFERENCE = {"issuer_ref": Capture("The ID or name of the issuer, or default.", ISSUER_REFERENCE)}
 
 PATHS = (

@@ -127,3 +127,15 @@ async def test_reference_that_cannot_apply_is_not_ignored():
         await node.ask("update", "ssh/roles/r", {**ROLE, "issuer_ref": "missing"}, lenient=True)
     with pytest.raises(InvalidArgument, match="the role selects"):
         await node.ask("update", "ssh/issue/r", {**KEY, "issuer_ref": "new"}, lenient=True)
+
+
+async def test_first_issuer_becomes_the_default():
+    node = await two_issuers()
+    await node.ask("delete", "ssh/config/ca")
+    for name in ("first", "second"):
+        await node.ask("update", f"ssh/issuers/import/{name}", KEY)
+        assert await signer(node) == ["first"]
+    await node.ask("delete", "ssh/issuer/first")
+    await node.ask("update", "ssh/issuers/import/third", KEY)
+    with pytest.raises(InvalidArgument, match="no default issuer"):
+        await signer(node)
