@@ -57,3 +57,12 @@ def test_lock_files_contain_no_index_url() -> None:
     assert locks
     for lock in locks:
         assert not re.findall(r"^-.*", lock.read_text(), re.MULTILINE), lock.name
+
+
+@pytest.mark.parametrize("path", PROJECTS)
+def test_cryptography_is_limited_to_the_tested_major_version(path: str) -> None:
+    """Its compatibility policy exempts `hazmat.asn1`, which a node imports."""
+    following = int(pins("dev")["cryptography"].partition(".")[0]) + 1
+    specifiers = [requirement.specifier for requirement in declared(path) if requirement.name == "cryptography"]
+    assert specifiers
+    assert not any(f"{following}.0.0" in specifier for specifier in specifiers)
