@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 
 from psycopg import errors, pq
 
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import postgresql_lockout as lockout
 from holdfast.engines.database.driver import Revocation, Target, report_open_sessions
@@ -34,6 +35,11 @@ _NAME_MAX = 63
 _QUOTED = r"""\b[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/|(\$\w*\$).*?\1"""
 
 _EXISTING = "SELECT rolname FROM pg_roles WHERE rolname = ANY (%s)"
+
+_SESSIONS_UNKNOWN = (
+    "the user is revoked, but may still have open sessions: allow the administrator to read pg_locks and to execute"
+    " pg_stat_get_activity"
+)
 
 
 class PostgresDriver:
@@ -99,7 +105,9 @@ class PostgresDriver:
         for name, outcome in outcomes.items():
             if outcome is None and name in enabled:
                 outcomes[name] = FailedPrecondition("the user's login cannot be disabled: check the database's log")
-            elif outcome is None and name in connected:
+            elif outcome is None and connected is None and name in existing:
+                outcomes[name] = FailedPrecondition(_SESSIONS_UNKNOWN, details=EXPLAINED)
+            elif outcome is None and name in (connected or ()):
                 outcomes[name] = report_open_sessions("pg_signal_backend")
         return {names[truncated]: outcome for truncated, outcome in outcomes.items()}
 

@@ -41,12 +41,16 @@ _ROLE_WRITERS = "SELECT * FROM pg_locks WHERE relation = 'pg_authid'::regclass A
 
 _NOT_DISABLED = f"SELECT rolname FROM pg_roles WHERE rolname = ANY (%s) AND rolcanlogin AND {_MAY_ALTER_ROLES}"
 
-_SESSIONS = """SELECT pid, usename FROM pg_stat_activity WHERE usename = ANY (%s)
+_ACTIVITY = """(SELECT pid, rolname AS usename FROM pg_stat_get_activity(NULL)
+  LEFT JOIN pg_roles ON pg_roles.oid = usesysid) activity"""
+"""Each session's user. Hardened servers withhold the view pg_stat_activity, which also shows statements."""
+
+_SESSIONS = f"""SELECT pid, usename FROM {_ACTIVITY} WHERE usename = ANY (%s)
   UNION SELECT pid, NULL FROM pg_locks
-  WHERE locktype = 'virtualxid' AND pid NOT IN (SELECT pid FROM pg_stat_activity)"""
+  WHERE locktype = 'virtualxid' AND pid NOT IN (SELECT pid FROM {_ACTIVITY})"""
 """The SQL that lists the sessions of the given users, and all sessions that are still logging in (with a NULL name)."""
 
-_BLOCKING_USERS = f"""SELECT usename FROM pg_stat_activity JOIN ({_ROLE_WRITERS}) writer USING (pid)
+_BLOCKING_USERS = f"""SELECT usename FROM {_ACTIVITY} JOIN ({_ROLE_WRITERS}) writer USING (pid)
   JOIN pg_roles ON rolname = usename
   WHERE NOT (rolsuper OR rolcreaterole)"""
 
@@ -109,9 +113,16 @@ async def find_enabled(connection: Any, names: Sequence[str]) -> Sequence[str]:
     return [name for (name,) in await select(connection, _NOT_DISABLED, names)]
 
 
-async def terminate_sessions(connection: Any, names: Sequence[str], until: Deadline) -> set[str]:
-    """Terminate the sessions of users whose logins are disabled. Return the users that still have sessions."""
-    sessions = await select(connection, _SESSIONS, names)
+async def terminate_sessions(connection: Any, names: Sequence[str], until: Deadline) -> set[str] | None:
+    """Terminate the sessions of users whose logins are disabled.
+
+    Return the users that still have sessions, or None if the administrator may not list sessions.
+    """
+    try:
+        sessions = await select(connection, _SESSIONS, names)
+    except errors.InsufficientPrivilege:
+        await _attempt(connection, await _plan_terminations(connection, names), until)
+        return None
     logging_in = {pid for pid, name in sessions if name is None}  # these may have passed the NOLOGIN check already
     denied: set[str] = set()
     for poll in range(_POLLS_MAX):
@@ -126,7 +137,7 @@ async def terminate_sessions(connection: Any, names: Sequence[str], until: Deadl
 
 async def unblock_password_change(connection: Any, target: Target, statements: str, until: Deadline) -> None:
     """Abort the uncommitted role changes of the unprivileged users that statements name. Other sessions continue."""
-    if names := {name for (name,) in await select(connection, _BLOCKING_USERS) if name in statements}:
+    if names := {name for (name,) in await _select_blockers(connection, _BLOCKING_USERS) if name in statements}:
         terminate = await _plan_terminations(connection, names, f"pid IN (SELECT pid FROM ({_ROLE_WRITERS}) writer)")
         join = await _plan_memberships(connection, await _attempt(connection, terminate, until))
         texts = {name: f"{text}; {terminate[name]}" for name, text in join.items()}
@@ -134,9 +145,17 @@ async def unblock_password_change(connection: Any, target: Target, statements: s
     await _roll_back_prepared(connection, target, statements, until)
 
 
+async def _select_blockers(connection: Any, query: str) -> list[Any]:
+    """Return the rows of a query, or none if the administrator may not read them. A remaining lock fails later."""
+    try:
+        return await select(connection, query)
+    except errors.InsufficientPrivilege:
+        return []
+
+
 async def _roll_back_prepared(connection: Any, target: Target, text: str, until: Deadline) -> None:
     """Roll back the prepared transactions that change a role and belong to a user whose name occurs in `text`."""
-    for transaction, owner, database, users in await select(connection, _BLOCKING_PREPARED):
+    for transaction, owner, database, users in await _select_blockers(connection, _BLOCKING_PREPARED):
         if not any(user in text for user in users):
             continue
         with contextlib.suppress(errors.Error, NothingDone):  # the caller reports that it is still blocked
@@ -162,7 +181,7 @@ async def _plan_terminations(connection: Any, names: Collection[str], condition:
     """Return the statements that terminate those sessions of each user that meet a condition."""
     texts = {}
     for name, may_signal in await select(connection, _MAY_SIGNAL, list(names)):
-        text = f"""SELECT pg_stat_clear_snapshot(); SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+        text = f"""SELECT pg_stat_clear_snapshot(); SELECT pg_terminate_backend(pid) FROM {_ACTIVITY}
           WHERE usename = {sql.Literal(name).as_string(None)} AND pid <> pg_backend_pid() AND {condition}"""
         texts[name] = text if may_signal else as_user(name, text)
     return texts

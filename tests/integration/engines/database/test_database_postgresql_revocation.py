@@ -5,7 +5,7 @@ import base64
 import json
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -344,3 +344,34 @@ async def test_user_is_revoked_with_a_client_encoding_in_the_url(server: Postgre
     lease_id, _ = await issue(rig)
     await revoke(rig, lease_id)
     assert server.users() == set()
+
+
+@contextmanager
+def withheld(server: Postgres, privilege: str) -> Iterator[None]:
+    server.sql(f"REVOKE {privilege} FROM PUBLIC")
+    try:
+        yield
+    finally:
+        server.sql(f"GRANT {privilege} TO PUBLIC")
+
+
+async def test_revocation_ends_sessions_without_pg_stat_activity(server: Postgres) -> None:
+    rig = await started(server)
+    lease_id, login = await issue(rig)
+    with withheld(server, "SELECT ON pg_stat_activity"), closing(server.connect(**login)) as session:
+        session.execute(CHANGE_OWN_PASSWORD.encode())
+        await revoke(rig, lease_id)
+        with pytest.raises(psycopg.OperationalError):
+            session.execute("SELECT 1")
+    assert not server.users()
+
+
+@pytest.mark.parametrize("privilege", ["SELECT ON pg_locks", "EXECUTE ON FUNCTION pg_stat_get_activity"])
+async def test_user_is_dropped_and_reported_if_sessions_cannot_be_listed(server: Postgres, privilege: str) -> None:
+    rig = await started(server)
+    lease_id, _ = await issue(rig)
+    with withheld(server, privilege):
+        with pytest.raises(FailedPrecondition, match="may still have open sessions"):
+            await revoke(rig, lease_id)
+        assert not server.users()
+        await revoke(rig, lease_id)
