@@ -6,7 +6,8 @@ Errors include only the LDAP result name, because the server's message may quote
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
@@ -26,6 +27,13 @@ _TIMEOUT_S = 10
 
 _ALREADY_DONE = ("noSuchAttribute", "attributeOrValueExists")
 """The LDAP results that mean that an operation of a revocation has nothing left to change."""
+
+_OUTSIDE_DIRECTORY = ("noSuchObject", "referral", "insufficientAccessRights", "unwillingToPerform")
+"""The LDAP results of a search whose base is outside what the server holds or binddn may search."""
+
+_COMPONENT = re.compile(r"(?:\\.|[^,\\])+")
+_PAIR = re.compile(r"(?:\\.|[^+\\])+")
+_ESCAPED = re.compile(r"\\(?=\W)")
 
 _ACTIVE_DIRECTORY = frozenset((b"1.2.840.113556.1.4.800", b"1.2.840.113556.1.4.1851"))
 """The capabilities that Active Directory's Domain Services and Lightweight Directory Services announce."""
@@ -53,17 +61,28 @@ class LdapClient:
     def has_entry(self, config: Config, dns: Sequence[str], until: Deadline) -> bool:
         """Return whether any of these entries exists."""
         with _connected(config, until) as connection:
-            return any(_matches(connection, dn, "(objectClass=*)", "BASE") for dn in dns)
+            return any(_search(connection, dn, "(objectClass=*)", "BASE", 1, ["noSuchObject"]) for dn in dns)
 
-    def has_namesake(self, config: Config, dn: str, until: Deadline) -> bool:
-        """Return whether an entry with the same first component exists in the domain of a DN, or else below userdn."""
+    def has_namesake(self, config: Config, dn: str, until: Deadline, known: Collection[str] = ()) -> bool:
+        """Return whether an entry with a DN's first component exists in its domain, or below userdn.
+
+        known: the DNs of entries that do not count.
+        """
         from holdfast.core.plugin.helpers.ldap_library import SUBTREE, escape_filter_chars
 
-        first, *parents = normalize_dn(dn).split(",")
-        attribute, _, value = first.partition("=")
-        base = ",".join(parent for parent in parents if parent.startswith("dc=")) or config.userdn
+        first, *parents = _COMPONENT.findall(normalize_dn(dn))
+        pairs = (pair.partition("=") for pair in _PAIR.findall(first))
+        tests = "".join(f"({name}={escape_filter_chars(_ESCAPED.sub('', value))})" for name, _, value in pairs)
+        domain = next((index for index, parent in enumerate(parents) if parent.startswith("dc=")), len(parents) - 1)
+        ancestors = [",".join(parents[start:]) for start in range(domain + 1)]
+        ignored = set(map(normalize_dn, known))
         with _connected(config, until) as connection:
-            return _matches(connection, base, f"({attribute}={escape_filter_chars(value)})", SUBTREE)
+            for base in filter(None, dict.fromkeys((*ancestors, normalize_dn(config.userdn)))):
+                until.remaining_s()
+                found = _search(connection, base, f"(&{tests})", SUBTREE, len(ignored) + 1, _OUTSIDE_DIRECTORY)
+                if not ignored.issuperset(map(normalize_dn, found)):
+                    return True
+        return False
 
     def find_first_account(self, config: Config, usernames: Sequence[str], until: Deadline) -> str:
         """Return the first name that matches exactly one account. For a handler, so it raises only a HoldfastError."""
@@ -147,15 +166,18 @@ def _apply(connection: Any, step: Step, until: Deadline) -> None:
             connection.modify(step.dn, changes)
 
 
-def _matches(connection: Any, base: str, search_filter: str, scope: str) -> bool:
+def _search(
+    connection: Any, base: str, search_filter: str, scope: str, limit: int, empty_results: Collection[str]
+) -> list[str]:
+    """Return the DNs of up to `limit` entries. empty_results: the LDAP results that mean that there are none."""
     try:
         with _translate_errors():
-            connection.search(base, search_filter, scope, size_limit=1)
+            connection.search(base, search_filter, scope, size_limit=limit)
     except _LdapRejected as error:
-        if error.code != "noSuchObject":
+        if error.code not in empty_results:
             raise
-        return False
-    return any(entry.get("type") == "searchResEntry" for entry in connection.response or ())
+        return []
+    return [entry["dn"] for entry in connection.response or () if entry.get("type") == "searchResEntry"]
 
 
 def _undo(connection: Any, step: Step, missed: list[Step], until: Deadline) -> None:

@@ -82,7 +82,16 @@ class AccountRevoker:
                 details=EXPLAINED,
             )
         missed_dns = {normalize_dn(step.dn) for step in missed}
-        absent = [dn for dn in private.get("created", ()) if normalize_dn(dn) in missed_dns]
+        created = private.get("created", ())
+        absent = [dn for dn in created if normalize_dn(dn) in missed_dns]
+        if any(
+            self._directory.has_namesake(config, dn, until, created) for dn in _without_descendants(absent, created)
+        ):
+            raise FailedPrecondition(
+                "the account seems to exist still, because it was moved or its unit was renamed: delete it in the"
+                " directory. If the entry with its name is another account, revoke the lease with -force",
+                details=EXPLAINED,
+            )
         if absent:
             issuing_server.check_absence(private, *config.url.split(","))
         return absent
@@ -98,6 +107,12 @@ class AccountRevoker:
         deletes_another = any(normalize_dn(dn) not in created for dn in missed_deletions)
         names_none = created.keys().isdisjoint(normalize_dn(step.dn) for step in _steps(private))
         return (deletes_another or names_none) and self._directory.has_entry(config, list(created.values()), until)
+
+
+def _without_descendants(dns: Sequence[str], ancestors: Sequence[str]) -> list[str]:
+    """Omit the entries inside a lease's own containers, because every lease may use the same names there."""
+    suffixes = tuple(f",{normalize_dn(ancestor)}" for ancestor in ancestors)
+    return [dn for dn in dns if not normalize_dn(dn).endswith(suffixes)]
 
 
 def _steps(private: Mapping[str, Any]) -> Sequence[Step]:

@@ -499,3 +499,37 @@ async def test_a_referral_from_a_read_only_replica_fails_every_change(tmp_path: 
                 await rig.ask("update", "sys/leases/revoke", {"lease_id": lease.lease_id, "sync": True})
             assert await rig.ask("update", "sys/leases/lookup", {"lease_id": lease.lease_id})
         assert logs_in(replica, f"uid=ada,{PEOPLE}", (await rig.ask("read", "ldap/static-cred/ada"))["password"])
+
+
+@pytest.mark.parametrize("moved", ["unit", "account"])
+async def test_revocation_fails_while_a_moved_account_exists(directory: Slapd, moved: str) -> None:
+    unit = f"ou=temporary,{BASE}"
+    ldif = {"creation_ldif": CREATION.replace(PEOPLE, unit), "deletion_ldif": DELETION.replace(PEOPLE, unit)}
+    rig = await started(directory, web=ldif)
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.add(unit, "organizationalUnit")
+        account = await rig.ask("read", "ldap/creds/web")
+        name = f"uid={account['username']}"
+        if moved == "unit":
+            assert manager.modify_dn(unit, "ou=renamed")
+            unit = f"ou=renamed,{BASE}"
+        else:
+            assert manager.modify_dn(f"{name},{unit}", name, new_superior=PEOPLE)
+    dn = f"{name},{unit if moved == 'unit' else PEOPLE}"
+    try:
+        assert logs_in(directory, dn, account["password"])
+        with pytest.raises(FailedPrecondition, match="was moved"):
+            await revoke_all(rig)
+    finally:
+        delete_entry(directory, dn)
+        delete_entry(directory, unit)
+    await revoke_all(rig)
+
+
+async def test_entry_of_the_same_lease_is_not_a_moved_account(directory: Slapd) -> None:
+    both = CREATION + "\n" + CREATION.replace("ou=people", "ou=groups")
+    rig = await started(directory, web={"creation_ldif": both, "deletion_ldif": DELETION})
+    account, kept = (await rig.ask("read", "ldap/creds/web"))["distinguished_names"]
+    delete_entry(directory, account)
+    await revoke_all(rig)
+    delete_entry(directory, kept)
