@@ -69,8 +69,10 @@ from holdfast.storage.transaction import Transaction
 
 _Match = Callable[[str, Operation], MatchedPath | None]
 
-PATHS_MAX = 256
-"""The maximum number of paths in one capabilities request."""
+_PATHS_MAX = 10_000
+"""The maximum number of paths in one capabilities request. It is Vault's limit on the length of a JSON array."""
+
+_POLICIES_MAX = 256
 
 _PROBLEMS_MAX = 10
 """The maximum number of problems of one kind that are reported for a policy."""
@@ -265,8 +267,8 @@ class _CapabilityQueries:
     def paths(self) -> Sequence[PathSpec]:
         accessor = "Accessor of the token to check."
         queries: dict[str, Field] = {
-            "paths": Texts("Paths to check, as a list or separated by commas.", count_max=PATHS_MAX),
-            "path": Texts("Deprecated name for paths.", count_max=PATHS_MAX),
+            "paths": Texts("Paths to check, as a list or separated by commas.", count_max=_PATHS_MAX),
+            "path": Texts("Deprecated name for paths.", count_max=_PATHS_MAX),
             "sources": Boolean(
                 "Include the source of each policy (the token, the entity or a group), and the capabilities that a rule"
                 " on another path withholds.",
@@ -282,7 +284,7 @@ class _CapabilityQueries:
             ),
             "accessor": TokenName(accessor),
             "policies": Texts(
-                "Policies to evaluate instead of a token's policies.", count_max=PATHS_MAX, refers_to=POLICY
+                "Policies to evaluate instead of a token's policies.", count_max=_POLICIES_MAX, refers_to=POLICY
             ),
             "parameters": Object("Parameters of the denied request."),
             "wrap_ttl": Duration("Wrapping TTL of the denied request."),
@@ -340,7 +342,7 @@ class _CapabilityQueries:
         if not paths:
             raise InvalidArgument("paths is required: provide at least one path", field="paths")
         withheld = {}
-        within = {path: own for path in paths if (own := _in_served_namespace(ctx, path)) is not None}
+        within = {path: own async for path in paced(paths) if (own := _in_served_namespace(ctx, path)) is not None}
         if ROOT_POLICY in holder.policies:
             result = {path: [ROOT_POLICY] for path in paths}
         else:

@@ -15,7 +15,6 @@ from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS_MAX
-from holdfast.core.policy.engine import PATHS_MAX
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.rules import Capability
 from holdfast.core.reads.read_check import ReadCheck, ValueState
@@ -29,6 +28,9 @@ CACHE_CHECK = "check of cached secrets"
 
 CACHE_ADMISSION = "admission to a cache"
 """The `Request.needs` of a gateway's own question whether the check would pass for the parameter `path`."""
+
+_PATHS_PER_QUERY = 256
+"""The number of paths whose policies are evaluated in one transaction."""
 
 _READS_MAX = 8
 """The number of paths that are checked before yielding to other tasks. Each can decrypt a secret of 1 MiB."""
@@ -68,8 +70,8 @@ class CacheCheck:
         data: dict[str, Any] = {}
         warnings: tuple[str, ...] = ()
         omits_read = False
-        for first in range(0, len(paths), PATHS_MAX):
-            part = paths[first : first + PATHS_MAX]
+        for first in range(0, len(paths), _PATHS_PER_QUERY):
+            part = paths[first : first + _PATHS_PER_QUERY]
             query = replace(call, request=replace(call.request, data={"paths": part}))
             granted = await self.intake.committer.current(query, self._query_capabilities)
             assert granted.data is not None

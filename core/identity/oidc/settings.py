@@ -359,6 +359,8 @@ async def _show_key(ctx: HandlerContext, store: Store, name: str) -> dict[str, A
 async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
     store, name = Store(view), ctx.fields["name"]
     key = await store.key(name)
+    if key is None and name == DEFAULT:
+        key = await _new_key(ctx, name)
     if key is None:
         raise NotFound("no such key: see identity/oidc/key")
     verification_s = ctx.data["verification_ttl"]

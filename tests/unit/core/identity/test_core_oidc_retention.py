@@ -7,6 +7,7 @@ from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 
 from holdfast.core.plugin import FeatureLevel
+from holdfast.proto.errors import NotFound
 
 
 @pytest.mark.parametrize(("level", "published_s"), [(FeatureLevel.V0_6, 600), (FeatureLevel.V0_7, 3600)])
@@ -21,3 +22,14 @@ async def test_longer_ttl_of_earlier_tokens_is_remembered_from_level_6(level: Fe
         node.time += seconds
         response = await node.respond("read", "identity/oidc/provider/default/.well-known/keys")
         assert len(json.loads(response.raw.body)["keys"]) == count
+
+
+@pytest.mark.parametrize("namespace", ["", "team"])
+async def test_default_key_can_be_rotated_before_its_first_use(namespace: str) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    settings = await node.ask("read", "identity/oidc/key/default", namespace=namespace)
+    await node.ask("update", "identity/oidc/key/default/rotate", namespace=namespace)
+    assert await node.ask("read", "identity/oidc/key/default", namespace=namespace) == settings
+    with pytest.raises(NotFound):
+        await node.ask("update", "identity/oidc/key/absent/rotate", namespace=namespace)

@@ -325,3 +325,17 @@ async def test_a_policy_for_vaults_events_is_stored_once_every_node_can_parse_it
     await set_level(node, FeatureLevel.V0_2)
     with pytest.raises(FailedPrecondition, match="subscribe"):
         await node.ask("update", "sys/policies/acl/other", {"policy": text})
+
+
+@pytest.mark.parametrize(
+    ("query", "count"), [("capabilities", 300), ("capabilities-accessor", 300), ("capabilities-self", 10_000)]
+)
+async def test_capabilities_of_many_paths(query: str, count: int) -> None:
+    node, _ = await with_policy(rule("secret/data/1*", "read"))
+    auth = await node.auth("auth/token/create", {"policies": ["app"]})
+    whose = {"accessor": auth["accessor"]} if query.endswith("accessor") else {"token": auth["client_token"]}
+    caller = {"token": auth["client_token"]} if query.endswith("self") else {}
+    expected = {f"secret/data/{number}": ["read" if str(number)[0] == "1" else "deny"] for number in range(count)}
+    assert await node.ask("update", f"sys/{query}", {"paths": list(expected), **whose}, **caller) == expected
+    with pytest.raises(InvalidArgument, match="over 10000"):
+        await node.ask("update", f"sys/{query}", {"paths": ["a"] * 10_001, **whose}, **caller)
