@@ -1,0 +1,55 @@
+"""Corrections of single requests to the built-in engines and auth methods."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
+
+CORRECTIONS = (
+    Correction(
+        area="first SSH issuer",
+        change="The first issuer that `issuers/import` adds to an `ssh` mount becomes the default, as in OpenBao."
+        " `config/ca` then rejects another CA",
+        action="Write `config/ca` before you import further issuers, or choose the default at `config/issuers`",
+        reason="Vault",
+        wider_access="The mount's roles without an `issuer_ref` sign with that issuer, where they failed",
+        check="your scripts",
+    ),
+    Correction(
+        area="missing SSH CA",
+        change="On Vault's API, reading `config/ca` of an `ssh` mount without a default issuer returns exactly `keys"
+        " haven't been configured yet`, so Terraform creates a deleted CA again",
+        action="",
+        reason="Vault",
+        wider_access="",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="unreachable JWT issuers",
+        change="In Vault mode, writing a `jwt` or `oidc` configuration whose issuer is unreachable returns 400 instead"
+        " of 503",
+        action="",
+        reason="Vault",
+        wider_access="",
+        check="your clients and scripts",
+        differences=(
+            Difference(
+                request="POST auth/(jwt|oidc)/config", field="status", before="503", after="400", vault_mode=True
+            ),
+        ),
+    ),
+    Correction(
+        area="unused OIDC key",
+        change="Rotating the OIDC key `default` before its first use succeeds, where it returned 404",
+        action="",
+        reason="Vault",
+        wider_access="",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="moved LDAP accounts",
+        change="The revocation of a dynamic LDAP account that is not at its DN fails while another entry of the domain"
+        " has its name. It succeeded although a moved account could still log in",
+        action="If you have moved accounts or renamed their unit, delete those whose leases have ended",
+        reason="security",
+        wider_access="",
+        check="your directory",
+    ),
+)
