@@ -23,6 +23,7 @@ from holdfast.core.assembly import Guards, Plugins, Settings, build_router
 from holdfast.core.audit import AuditSource
 from holdfast.core.background.worker_pool import WORKER_NICE, WorkerPool
 from holdfast.core.identity.oidc.issuer import store_cluster_address
+from holdfast.core.measurements import Measurements
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import initialize_namespace
@@ -105,7 +106,9 @@ class Core:
         on_clear: Callable[[], None] = lambda: None,
         on_authorized: OnAuthorized = lambda _token, _now: None,
         on_acme_order: OnAcmeOrder = lambda *_: None,
+        measurements: Measurements | None = None,
     ) -> None:
+        self._measurements = measurements or Measurements()
         self._node_id = node_id
         self._consensus = consensus
         self._barrier = barrier
@@ -141,7 +144,7 @@ class Core:
     def _build_intake(self, audit: AuditSource, *, in_worker: bool) -> None:
         guards = self._guards
         limits = self._settings.limits
-        self._cache = RecordCache(budget_bytes=self._settings.cache_bytes)
+        self._cache = RecordCache(budget_bytes=self._settings.cache_bytes, counts=self._measurements.cache)
         self._consensus.subscribe(self._cache.applied)
         self.write_queues = guards.write_queues or RecordQueues(limits)
         self._committer = Committer(
@@ -279,6 +282,8 @@ class Core:
             request = await self._intake.prepare(request)
         check_serving()
         tenant = None
+        result = None
+        started_s = self._runtime.monotonic()
         self._in_flight += 1
         try:
             if self._in_flight > self._settings.limits.unshared_max:
@@ -298,14 +303,18 @@ class Core:
                     raise
                 if isinstance(response, HoldfastError):
                     raise response
-                return response
+                result = response
+                return result
             call = self._intake.accept(request, None, kind)
             self._check_retry(call.request)
-            return await self._write(call, await self._intake.apply_rate_limit(call))
+            result = await self._write(call, await self._intake.apply_rate_limit(call))
+            return result
         finally:
             self._in_flight -= 1
             if tenant is not None:
                 self._slots.share.release(tenant)
+            if kind is CallKind.CLIENT and not request.forwarded_by:
+                self._measurements.request_done(request.path, result, self._runtime.monotonic() - started_s)
 
     async def _write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. If the write approved a pending node operation, run it afterwards."""
@@ -343,6 +352,7 @@ class Core:
             account.request = requests[0]
         self.check_serving()
         tenant = None
+        started_s = self._runtime.monotonic()
         self._in_flight += 1
         try:
             if self._in_flight > self._settings.limits.unshared_max:
@@ -354,6 +364,7 @@ class Core:
             self._in_flight -= 1
             if tenant is not None:
                 self._slots.share.release(tenant)
+            self._measurements.requests.observe(self._runtime.monotonic() - started_s, len(requests))
 
     async def read_batch(
         self, requests: Mapping[int, Request], decline: Decline = lambda _: None
@@ -367,7 +378,10 @@ class Core:
             self.check_serving()
         except HoldfastError:
             return {}
-        return await self._reads.serve_batch(requests, decline)
+        started_s = self._runtime.monotonic()
+        outcomes = await self._reads.serve_batch(requests, decline)
+        self._measurements.requests.observe(self._runtime.monotonic() - started_s, len(outcomes))
+        return outcomes
 
     async def authenticate(self, request: Request) -> None:
         """Check only the token of a request, for a gateway that is about to parse a large request body.

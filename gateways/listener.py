@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -131,6 +132,7 @@ class Listener:
     cert_file, key_file: not read if the settings disable TLS.
     limit: the connection limit, if the listener shares it with others.
     reads: serves ordinary reads instead of the application.
+    statuses: see `Server`.
     """
 
     def __init__(
@@ -143,7 +145,9 @@ class Listener:
         settings: ListenerSettings | None = None,
         limit: ConnectionLimit | None = None,
         reads: BatchedReads | None = None,
+        statuses: defaultdict[int, int] | None = None,
     ) -> None:
+        self._statuses = statuses
         self._settings = settings or ListenerSettings(bind="")
         self._app = apply_rules(app, self._settings)
         self._offer = None if reads is None else partial(reads.offer, ReadRules(self._settings))
@@ -169,6 +173,7 @@ class Listener:
             limit=self._limit,
             stall_s=STALL_S,
             offer=self._offer,
+            statuses=self._statuses,
         )
 
     @property

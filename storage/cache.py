@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import dataclass
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -97,6 +98,15 @@ class _EvictionQueue:
         self.size_bytes = 0
 
 
+@dataclass(slots=True)
+class CacheCounts:
+    """How often a cache's values were looked up and added."""
+
+    hits: int = 0
+    misses: int = 0
+    insertions: int = 0
+
+
 class RecordCache:
     """The cache of one node.
 
@@ -107,7 +117,8 @@ class RecordCache:
         previous eviction pass is evicted first.
     """
 
-    def __init__(self, *, budget_bytes: int = BUDGET_BYTES) -> None:
+    def __init__(self, *, budget_bytes: int = BUDGET_BYTES, counts: CacheCounts | None = None) -> None:
+        self._counts = counts or CacheCounts()
         self._sealed_bytes_max = budget_bytes // _SEALED_SHARE
         self._value_bytes_max = budget_bytes - self._sealed_bytes_max
         self._nearly_full_bytes = self._value_bytes_max * 31 // 32
@@ -171,21 +182,28 @@ class RecordCache:
         """Return the value cached under a name if it is still valid, otherwise None."""
         cached = self._values.get(name)
         if cached is None:
+            self._counts.misses += 1
             return None
         if cached.valid_at != self.applies:
             if not cached.is_valid:
                 self._drop(name)
+                self._counts.misses += 1
                 return None
             cached.valid_at = self.applies
         cached.used = True
+        self._counts.hits += 1
         return cached
 
     def value(self, name: Hashable) -> Any:
         """Like `find`, but return only the value."""
         cached = self._values.get(name)
-        if cached is None or (cached.valid_at != self.applies and self.find(name) is None):
+        if cached is None:
+            self._counts.misses += 1
             return None
+        if cached.valid_at != self.applies:
+            return None if self.find(name) is None else cached.value
         cached.used = True
+        self._counts.hits += 1
         return cached.value
 
     def admits(self, name: Hashable) -> bool:
@@ -216,6 +234,7 @@ class RecordCache:
         queue = self._engines if kept.of_engine else self._core
         self._values[name] = queue.values[name] = kept
         queue.size_bytes += kept.size_bytes
+        self._counts.insertions += 1
 
     def _make_room(self, size_bytes: int) -> None:
         core = self._core

@@ -15,6 +15,7 @@ import structlog
 
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.device_options import LineOptions
+from holdfast.core.measurements import Measurements
 from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -59,20 +60,39 @@ class AuditSource(Protocol):
 
 
 class _Waiting:
-    """One request's entries, pending until a device has stored them all or every device has failed."""
+    """One request's entries, pending until a device has stored them all or every device has failed.
 
-    __slots__ = ("_devices", "entries", "taken")
+    requests: how many are request entries. The others are response entries.
+    """
 
-    def __init__(self, entries: Sequence[bytes], devices: int) -> None:
+    __slots__ = ("_devices", "_measurements", "_requests", "_started_s", "entries", "taken")
+
+    def __init__(
+        self, entries: Sequence[bytes], devices: int, measurements: Measurements | None = None, requests: int = 0
+    ) -> None:
+        loop = asyncio.get_running_loop()
         self.entries = entries
-        self.taken: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self.taken: asyncio.Future[bool] = loop.create_future()
         self._devices = devices
+        self._measurements = measurements
+        self._requests = requests
+        self._started_s = loop.time()
 
     def end(self, *, taken: bool) -> None:
         """Record whether one audit device stored this request's entries."""
         self._devices -= 1
-        if (taken or not self._devices) and not self.taken.done():
+        if self._devices and not taken:
+            return
+        if not self.taken.done():
             self.taken.set_result(taken)
+        if self._measurements is not None:
+            self._measurements.audit_done(
+                requests=self._requests,
+                responses=len(self.entries) - self._requests,
+                seconds=self.taken.get_loop().time() - self._started_s,
+                is_stored=taken,
+            )
+            self._measurements = None
 
 
 class _Lane:
@@ -166,6 +186,7 @@ class AuditBroker:
         on_failure: FailureListener | None = None,
         on_outage: Callable[[], None] | None = None,
         predecessor: AuditBroker | None = None,
+        measurements: Measurements | None = None,
     ) -> None:
         if len({device.name for device in devices}) != len(devices):
             raise ValueError("two audit devices have the same name")
@@ -174,6 +195,7 @@ class AuditBroker:
             inherited.get(id(device)) or _Lane(device, deadline_s, on_failure) for device in devices
         )
         self._on_outage = on_outage
+        self._measurements = measurements
         self.had_outage = False
         """Whether `taken` has ever found that no device stored an entry."""
         self.shows_accessors = any(lane.line_options.shows_accessors for lane in self._lanes)
@@ -194,12 +216,15 @@ class AuditBroker:
         return self.active and all(lane.is_failing for lane in self._lanes)
 
     async def record(self, *entries: bytes) -> None:
-        """Return as soon as one device has stored the entries; the others continue until their own deadlines.
+        """Return as soon as one device has stored the events; the others continue until their own deadlines.
 
         Raises AuditFailed if no device stored them all.
         """
         if self._lanes:
-            await self.taken(self.begin(entries))
+            waiting = _Waiting(entries, len(self._lanes))
+            for lane in self._lanes:
+                lane.add(waiting)
+            await self.taken(waiting.taken)
 
     async def taken(self, begun: Awaitable[bool]) -> None:
         """Wait for a delivery started by `begin`. Raises AuditFailed if no device stored the entries."""
@@ -212,9 +237,13 @@ class AuditBroker:
             "no audit device recorded the request: see `audit_device_fails` in the node's log for the cause, then retry"
         )
 
-    def begin(self, entries: Sequence[bytes]) -> asyncio.Future[bool]:
-        """Start delivering entries to all devices. The future tells whether one stored them; it need not be awaited."""
-        waiting = _Waiting(entries, len(self._lanes))
+    def begin(self, entries: Sequence[bytes], *, is_decision: bool = False) -> asyncio.Future[bool]:
+        """Start delivering entries to all devices. The future tells whether one stored them; it need not be awaited.
+
+        entries: pairs of a request's and its response's, and at most one response's whose request was recorded earlier.
+        is_decision: the only entry is a request's.
+        """
+        waiting = _Waiting(entries, len(self._lanes), self._measurements, 1 if is_decision else len(entries) // 2)
         for lane in self._lanes:
             lane.add(waiting)
         return waiting.taken

@@ -37,6 +37,7 @@ from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode, select_recording
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
 from holdfast.core.drill import is_drill
+from holdfast.core.measurements import Measurements
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.audit_device import (
     AuditDeviceType,
@@ -235,7 +236,7 @@ class AuditDevices:
     declared: this node's devices by path. Each replaces a device of the table that has the same path.
     drill_device: the device that replaces all others while the cluster is in a drill.
     allow_api_creation: whether this node agrees to new devices in the table.
-    on_failure, on_outage: passed to AuditBroker.
+    on_failure, on_outage, measurements: passed to AuditBroker.
     test_on_peers: tests a device on the other nodes before it is enabled; None for a single node.
     main: the main process's audit devices; None unless this is a worker process.
     """
@@ -253,7 +254,9 @@ class AuditDevices:
         declared: Mapping[str, DeclaredDevice] | None = None,
         allow_api_creation: bool = True,
         drill_device: DeclaredDevice | None = None,
+        measurements: Measurements | None = None,
     ) -> None:
+        self._measurements = measurements
         self.drill_device = drill_device
         self._in_drill = False
         self.declared = declared or {}
@@ -315,6 +318,7 @@ class AuditDevices:
             on_failure=self._on_failure,
             on_outage=self._on_outage,
             predecessor=self._broker,
+            measurements=self._measurements,
         )
 
     async def drain(self, path: str) -> None:

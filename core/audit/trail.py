@@ -268,12 +268,12 @@ class AuditTrail:
             self._like, self._noted, self._decided = self._noted, None, True
             self._decision_broker = self._broker
             if self._broker.active:
-                self._deciding = self._broker.begin((self._like.encode(),))
+                self._deciding = self._broker.begin((self._like.encode(),), is_decision=True)
 
     def abandoned(self) -> None:
         """Write the pending audit entry (allowed or denied) of a cancelled request."""
         if self._noted is not None and self._broker is not None:
-            self._broker.begin((self._noted.encode(),))
+            self._broker.begin((self._noted.encode(),), is_decision=True)
             self._noted = None
             self._decided = True
 

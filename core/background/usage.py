@@ -27,6 +27,7 @@ from holdfast.core.background.folder_cache import FolderCache
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.record_counts import RecordCounts
 from holdfast.core.background.throttle import REST_S
+from holdfast.core.background.token_groups import TokenCensus, TokenGroups
 from holdfast.core.identity import identity_prefix
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import Kind
@@ -57,7 +58,8 @@ log = structlog.stdlib.get_logger(__name__)
 class Usage:
     """The result of one survey of all namespaces.
 
-    mounts: the number of secrets engines and auth methods, by kind.
+    mounts, local_mounts: the number of all secrets engines and auth methods, and of the local ones, by kind.
+    token_groups: counted last, so for a while those of the previous survey.
     reported: the engines' reports, by measure and engine type.
     attention_items: the number of items that `sys/attention` would list, by kind and reason.
     incomplete_mounts: the number of mounts whose report failed.
@@ -69,6 +71,8 @@ class Usage:
     entities: int = 0
     namespaces: int = 0
     mounts: Counter[Kind] = field(default_factory=Counter)
+    local_mounts: Counter[Kind] = field(default_factory=Counter)
+    token_groups: TokenGroups = field(default_factory=TokenGroups)
     reported: Counter[tuple[Measure, str]] = field(default_factory=Counter)
     attention_items: Counter[tuple[attention.Kind, Reason]] = field(default_factory=Counter)
     incomplete_mounts: int = 0
@@ -109,6 +113,7 @@ class UsageSurvey:
         self._index = index
         self._cache = FolderCache(consensus, index)
         self._counts = RecordCounts(consensus, index)
+        self._census = TokenCensus(consensus, index, barrier)
         self._runtime = runtime
         self._interval_s = interval_s
         self._latest: Usage | None = None
@@ -128,7 +133,12 @@ class UsageSurvey:
             usage = await self._survey()
             self._barrier()  # a node that was sealed meanwhile reports nothing
             usage.finished_at, usage.duration_s = self._runtime.wall_clock(), self._runtime.monotonic() - started_s
+            if (previous := self.latest) is not None:
+                usage.token_groups = previous.token_groups
             self._latest, self._term, self._due_s = usage, term, self._runtime.monotonic() + self._interval_s
+            # A new leader reads every token for this, so the other gauges do not wait for it.
+            tables = await self._index.tables()
+            usage.token_groups = await self._census.count(_PacedReader(self._consensus), tables.mounts)
         return IDLE_S
 
     def _clear(self) -> None:
@@ -148,6 +158,7 @@ class UsageSurvey:
             usage.entities += await self._count(reader, f"{identity_prefix(scope)}/entity")
             for path, mount in table.mounts.items():
                 usage.mounts[mount.kind] += 1
+                usage.local_mounts[mount.kind] += mount.local
                 if mount.kind is Kind.SECRET and mount.type in self._reports:
                     await self._survey_mount(reader, mount.type, mount.records(scope), usage)
                 await self._count_items(reader, mount.type, self._checks.scans(system, scope, path, mount), usage)

@@ -5,6 +5,7 @@ Built-in mounts are not in the mount table. The tuning is a separate record, whi
 
 from __future__ import annotations
 
+from functools import lru_cache
 from uuid import NAMESPACE_URL, uuid5
 
 import msgspec
@@ -39,12 +40,17 @@ class TokenTuning(msgspec.Struct, frozen=True, kw_only=True):
     format: int = FORMAT
 
 
+@lru_cache(maxsize=4096)  # every renewal of a token needs them
+def _compute_uuid(namespace_uuid: str, path: str) -> str:
+    return str(uuid5(NAMESPACE_URL, f"{namespace_uuid}/{path}"))
+
+
 async def built_in_mounts(view: StorageView, scope: Scope) -> dict[str, Mount]:
     """Return the entries of a namespace's built-in mounts, by path. view: of `Scope.shared()`."""
     mounts = {
         path: Mount(
             type=type_,
-            uuid=str(uuid5(NAMESPACE_URL, f"{scope.uuid}/{path}")),
+            uuid=_compute_uuid(scope.uuid, path),
             created="",
             description=description,
             local=type_ == "cubbyhole",

@@ -25,6 +25,9 @@ CACHED_BYTES_MAX = 2048
 BUSY_REQUESTS = 64
 """With more open requests, a request may have waited, so a system call first checks that its client is still there."""
 
+COUNTED_PREFIX = "/v1/"
+"""The statuses of Vault's API are counted here, where those of every layer above are seen."""
+
 log = structlog.stdlib.get_logger(__name__)
 
 
@@ -71,6 +74,8 @@ class Exchange(ABC):
 
     # The initial state is in class attributes, which cost nothing per request.
     request_complete = response_started = response_complete = aborted = False
+    status = 0
+    """The status of the response, once it has started."""
     _end_delivered = _running = False
     _body: bytes | bytearray = b""
     _waiters: tuple[asyncio.Future[None], ...] = ()
@@ -96,6 +101,8 @@ class Exchange(ABC):
         if self.aborted or not self._send_now(reply):
             return False
         self.response_started = self.response_complete = True
+        if self.scope["path"].startswith(COUNTED_PREFIX):
+            self._connection.server.statuses[reply.status] += 1
         self._finish()
         return True
 
@@ -189,9 +196,12 @@ class Exchange(ABC):
         except Exception:
             log.exception("request_failed")
             if not self.response_started and not self.aborted:
+                self.status = 500
                 self._send_error(500, "internal error; the node's log has the details")
         finally:
             self._running = False
+            if self.status and self.scope["path"].startswith(COUNTED_PREFIX):
+                self._connection.server.statuses[self.status] += 1
             self._connection.server.tasks.discard(self._task)
             del self._task  # a cancelled task refers to this object, and the cycle would wait for garbage collection
             if not self.response_complete and not self.aborted:

@@ -298,7 +298,8 @@ class _Http1Exchange(Exchange):
         if self.aborted:
             raise ClientDisconnected
         if event["type"] == "http.response.start":
-            self._send_head(event["status"], event.get("headers", ()))
+            self.status = event["status"]
+            self._send_head(self.status, event.get("headers", ()))
             return
         if event["type"] != "http.response.body" or self.response_complete:  # only HTTP/2 delivers trailers
             return

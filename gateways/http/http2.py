@@ -568,7 +568,8 @@ class _Stream(Exchange):
         return self.protocol.write_response(self.id, head, reply.body, trailers)
 
     def _start_response(self, event: Event) -> None:
-        head = header_compression.encode_status(event["status"]) + header_compression.encode(event.get("headers", ()))
+        self.status = event["status"]
+        head = header_compression.encode_status(self.status) + header_compression.encode(event.get("headers", ()))
         self.response_started = True
         if event.get("discard_body"):
             self.protocol.consume(self.buffered_bytes)

@@ -7,6 +7,7 @@ import contextlib
 import contextvars
 import socket
 import time
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from email.utils import formatdate
 from typing import Any
@@ -42,6 +43,7 @@ class Server:
     stall_s: how long a client may stall a request by neither reading nor sending.
     context: each request starts with a copy, even if an earlier request's task starts it.
     offer: receives each complete request and its body. If it returns True, it later calls `respond_now` or `start`.
+    statuses: receives the number of responses of Vault's API, by status.
     tasks: the running requests.
     """
 
@@ -55,7 +57,9 @@ class Server:
         limit: ConnectionLimit,
         stall_s: float,
         offer: Callable[[Exchange, bytes], bool] | None = None,
+        statuses: defaultdict[int, int] | None = None,
     ) -> None:
+        self.statuses = defaultdict(int) if statuses is None else statuses
         self.offer = offer
         self.app = app
         self.sockets = list(sockets)

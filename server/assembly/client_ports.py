@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -17,7 +18,14 @@ from holdfast.server.config import ConfigError, NodeConfig, client_listeners, pa
 class ClientPorts:
     """Serves an application on every client listener of a node. Listeners are named by the field of their address."""
 
-    def __init__(self, config: NodeConfig, app: App, limits: LimitRegistry, reads: BatchedReads | None = None) -> None:
+    def __init__(
+        self,
+        config: NodeConfig,
+        app: App,
+        limits: LimitRegistry,
+        reads: BatchedReads | None = None,
+        statuses: defaultdict[int, int] | None = None,
+    ) -> None:
         limit = ConnectionLimit()
         limits.add(limit)
         self._listeners = {
@@ -29,6 +37,7 @@ class ClientPorts:
                 settings=settings,
                 limit=limit,
                 reads=reads,
+                statuses=statuses,
             )
             for field, settings in client_listeners(config).items()
         }

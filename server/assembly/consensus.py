@@ -32,6 +32,7 @@ from holdfast.server.requirements.members import MemberRequirements
 from holdfast.server.requirements.stored import StoredRequirements
 from holdfast.server.telemetry.cluster_limits import observe_peer_calls, observe_raft_queues
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
+from holdfast.server.telemetry.vault_sources import LeadershipMeter, ReplicationRoles
 from holdfast.storage.barrier import Barrier
 
 
@@ -60,6 +61,7 @@ def build_consensus(base: BaseParts, host: Host, later: Later) -> ConsensusParts
     raft = _build_raft(base, host)
     clock_sync = ClockSync(base.clock, config.node_id, raft, base.network, base.purge_hold)
     base.metrics.add_collector(clock_sync)
+    base.metrics.add_collector(LeadershipMeter(raft, base.runtime.monotonic))
     instrumented = InstrumentedConsensus(raft, base.metrics, base.runtime, clock_sync)
     seal = SealManager(instrumented, runtime=base.runtime, cluster_name=config.cluster_name)
     barrier = partial(_get_barrier, config, raft, later)
@@ -86,6 +88,7 @@ def build_consensus(base: BaseParts, host: Host, later: Later) -> ConsensusParts
         write_queues=write_queues,
         on_role_change=partial(_on_role_change, later),
     )
+    base.metrics.add_collector(ReplicationRoles(lambda: replication.state_tracker.current))
     return ConsensusParts(
         raft=raft,
         instrumented=instrumented,

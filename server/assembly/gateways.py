@@ -50,7 +50,7 @@ class Gateways:
         core = requests.core
         app = _build_app(base, consensus, keys, leader, requests, self._grpc_health)
         reads = BatchedReads(core.read_batch, core.inspector, base.interceptor, requests.loop_lag.note_request)
-        self._ports = ClientPorts(base.config, app, base.metrics.limits, reads)
+        self._ports = ClientPorts(base.config, app, base.metrics.limits, reads, base.metrics.process.statuses)
         base.certificates.on_reload(self._ports.reload_certificates)
         base.certificates.on_reload(base.workers.reload_certificates)
         self._worker_parts = collect_worker_parts(base, consensus, audit, leader, requests, app)

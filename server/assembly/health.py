@@ -73,7 +73,9 @@ def build_health(
     base.metrics.watch(partial(_read_state, base, consensus, keys, requests))
     base.metrics.add_collector(node.collector)
     if config.telemetry.vault_aliases:
-        base.metrics.add_vault_aliases(cluster=config.cluster_name, node_id=config.node_id)
+        base.metrics.add_vault_aliases(
+            cluster=config.cluster_name, node_id=config.node_id, clock=base.runtime.monotonic
+        )
     return HealthParts(node=node, client_side=client_side)
 
 

@@ -168,6 +168,7 @@ def _build_core(
         settings=core_settings(base.config),
         forwarder=forwarder,
         submitter=forwarder,
+        measurements=base.metrics.process.core,
         on_clear=clear_dependent_caches,
         on_authorized=clients.note,
         on_acme_order=clients.note_acme_order,

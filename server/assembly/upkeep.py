@@ -29,6 +29,7 @@ from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.telemetry.cluster_gauges import UsageCollector
 from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.telemetry.vault_sources import UsageDetails
 from holdfast.storage.barrier import Barrier
 
 
@@ -124,7 +125,8 @@ class Upkeep:
             default_ttl_s=settings.default_ttl_s,
             longest_ttl_s=settings.longest_ttl_s,
         )
-        metrics.add_collector(UsageCollector(lambda: None if replication.state_tracker.closed else usage.latest))
+        for collector in (UsageCollector, UsageDetails):
+            metrics.add_collector(collector(lambda: None if replication.state_tracker.closed else usage.latest))
         self.leases = ExpirationManager(
             consensus,
             barrier=barrier,

@@ -66,6 +66,7 @@ class Auditing:
             on_failure=self._device_failed,
             on_outage=lambda: self.fitness.record_outage(),
             test_on_peers=self._test_on_peers,
+            measurements=metrics.process.core,
         )
         self._local_search = NodeSearch(
             node_id,

@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any
 
 from holdfast.cluster.raft.consensus import (
+    Applied,
     Consensus,
     ConsensusStatus,
     Contact,
@@ -54,6 +55,7 @@ class InstrumentedConsensus(Consensus):
             self.check(batch)
         started = self._runtime.monotonic()
         label = "ERROR"
+        outcome = None
         try:
             propose = self.propose_remotely or self._inner.propose
             outcome = await propose(batch, timeout_s=timeout_s, stable_at=stable_at)
@@ -63,7 +65,9 @@ class InstrumentedConsensus(Consensus):
             label = error.reason
             raise
         finally:
-            self._metrics.proposal_done(label, self._runtime.monotonic() - started)
+            self._metrics.proposal_done(
+                label, self._runtime.monotonic() - started, is_applied=isinstance(outcome, Applied)
+            )
 
     def stable_position(self, keys: Iterable[bytes]) -> int | None:
         if self.propose_remotely is not None or not self._has_time():
@@ -152,7 +156,10 @@ class InstrumentedConsensus(Consensus):
         return self._inner.low_on_disk()
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:
-        return await self._inner.transfer_leadership(target, timeout_s=timeout_s)
+        started = self._runtime.monotonic()
+        successor = await self._inner.transfer_leadership(target, timeout_s=timeout_s)
+        self._metrics.process.step_downs.observe(self._runtime.monotonic() - started)
+        return successor
 
     async def add_member(self, member: Member, *, timeout_s: float) -> int:
         return await self._inner.add_member(member, timeout_s=timeout_s)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from functools import partial
 
 import msgspec
 from prometheus_client import (
@@ -27,7 +26,9 @@ from holdfast.core.outbound.resources import Resources
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.server.telemetry.limits import LimitCollector
 from holdfast.server.telemetry.outbound import OutboundCollector
-from holdfast.server.telemetry.vault_aliases import vault_aliases
+from holdfast.server.telemetry.vault_aliases import VaultAliases, declare_counters
+from holdfast.server.telemetry.vault_series import SERIES
+from holdfast.server.telemetry.vault_sources import ProcessMeter
 
 LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0)
 
@@ -118,6 +119,8 @@ class Metrics:
         self.calls = CallMeter()
         """The request metrics of the gateways."""
         self._registry.register(self.calls)
+        self.process = ProcessMeter()
+        self._registry.register(self.process)
         self.limits = LimitRegistry(in_worker=in_worker)
         self._registry.register(LimitCollector(self.limits))
         self._outbound = OutboundCollector()
@@ -281,16 +284,19 @@ class Metrics:
             await refresh()
 
     def families(self) -> Iterable[Metric]:
-        """Return all metric families."""
+        """Return all metric families, including the sources of Vault's, which are not served in this form."""
         return self._registry.collect()
 
-    def add_vault_aliases(self, *, cluster: str, node_id: str) -> None:
-        """Repeat metrics under Vault's names."""
-        self._aliases_of = partial(vault_aliases, cluster=cluster, node_id=node_id)
+    def add_vault_aliases(self, *, cluster: str, node_id: str, clock: Callable[[], float]) -> None:
+        """Serve metrics under Vault's names."""
+        aliases = VaultAliases(cluster=cluster, node_id=node_id)
+        self._aliases_of = lambda families: aliases.build(families, clock())
 
-    def proposal_done(self, outcome: str, seconds: float) -> None:
+    def proposal_done(self, outcome: str, seconds: float, *, is_applied: bool) -> None:
         """Count a proposal."""
         self._proposals.call_done("", outcome, seconds)
+        if is_applied:
+            self.process.commits.observe(seconds)
 
     def clear_snapshot_times(self) -> None:
         """Reset the times of the last scheduled snapshot, as after a restart."""
@@ -316,12 +322,12 @@ class Metrics:
 
     def exposition(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
-        return generate_latest(_Collected(self.families_with_aliases()))
+        return declare_counters(generate_latest(_Collected(self.families_with_aliases())))
 
     def families_with_aliases(self) -> list[Metric]:
-        """Return all metric families, and their copies under Vault's names."""
+        """Return the metric families to serve: Holdfast's own, and those with Vault's names."""
         families = list(self._registry.collect())
-        return [*families, *self._aliases_of(families)]
+        return [family for family in families if family.name not in SERIES] + self._aliases_of(families)
 
 
 class _Collected(Collector):

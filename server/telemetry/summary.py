@@ -11,7 +11,7 @@ from prometheus_client.core import Metric
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.server.telemetry.metrics import Metrics
-from holdfast.server.telemetry.vault_aliases import COUNTER_ALIASES, JSON_NAMES
+from holdfast.server.telemetry.vault_series import SERIES
 
 INTERVAL_S = 10
 """The length of Vault's intervals, which begin at multiples of it."""
@@ -24,7 +24,7 @@ class _Series(NamedTuple):
 
 
 _Totals = Mapping[_Series, tuple[float, float]]
-"""The count and the sum of each counter and histogram."""
+"""The count and the sum of each counter, histogram and summary."""
 
 
 class Summaries:
@@ -79,14 +79,15 @@ def round_gauges(summary: dict[str, Any]) -> None:
 def _totals(families: Iterable[Metric]) -> _Totals:
     totals: dict[_Series, tuple[float, float]] = {}
     for family in families:
+        if family.type == "gauge":
+            continue
+        name = _json_name(family)
         for sample in family.samples:
             labels = tuple(sorted(sample.labels.items()))
-            if family.type == "counter" and sample.name.endswith("_total"):
-                totals[_Series("Counters", family.name, labels)] = sample.value, sample.value
-            elif family.name in COUNTER_ALIASES:
-                totals[_Series("Counters", JSON_NAMES[family.name], labels)] = sample.value, sample.value
-            elif family.type == "histogram" and sample.name.endswith(("_count", "_sum")):
-                series = _Series("Samples", family.name, labels)
+            if family.type == "unknown" or (family.type == "counter" and sample.name.endswith("_total")):
+                totals[_Series("Counters", name, labels)] = sample.value, sample.value
+            elif family.type in ("histogram", "summary") and sample.name.endswith(("_count", "_sum")):
+                series = _Series("Samples", name, labels)
                 count, total = totals.get(series, (0, 0))
                 totals[series] = (sample.value, total) if sample.name.endswith("_count") else (count, sample.value)
     return totals
@@ -106,13 +107,17 @@ def _increase(before: _Totals, after: _Totals) -> _Totals:
 
 def _with_gauges(at_s: float, families: Iterable[Metric]) -> dict[str, Any]:
     gauges = [
-        {"Name": JSON_NAMES.get(sample.name, sample.name), "Value": _json_number(sample.value), "Labels": sample.labels}
+        {"Name": _json_name(family), "Value": _json_number(sample.value), "Labels": sample.labels}
         for family in families
         if family.type == "gauge"
         for sample in family.samples
     ]
     timestamp = datetime.fromtimestamp(at_s, UTC).strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
     return {"Timestamp": timestamp, "Gauges": gauges, "Points": [], "Counters": [], "Samples": []}
+
+
+def _json_name(family: Metric) -> str:
+    return SERIES[family.name].json_name if family.name in SERIES else family.name
 
 
 def _entry(series: _Series, count: float, total: float) -> dict[str, Any]:

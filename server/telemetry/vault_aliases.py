@@ -1,7 +1,6 @@
-"""Repeats metrics under Vault's names, so that existing alerts and dashboards continue to work. Pure.
+"""Builds the metrics with Vault's names (`vault_series.py`), so that existing alerts and dashboards work. Pure.
 
-A metric has an alias only if Vault's metric has the same meaning, unit and type. Vault's timers therefore have none:
-they are summaries in milliseconds. Usage gauges are totals, without Vault's `namespace` and `mount_point` labels.
+A series repeats one of Holdfast's metrics, or comes from a collector of `vault_sources.py`.
 """
 
 from __future__ import annotations
@@ -12,79 +11,75 @@ from collections.abc import Iterable, Mapping
 from prometheus_client.core import Metric
 from prometheus_client.samples import Sample
 
-_SAME_VALUE = {
-    "vault_autopilot_failure_tolerance": ("holdfast_autopilot_failure_tolerance", ()),
-    "vault_autopilot_healthy": ("holdfast_autopilot_healthy", ()),
-    "vault_autopilot_node_healthy": ("holdfast_autopilot_node_healthy", ()),
-    "vault_core_in_flight_requests": ("holdfast_requests_in_flight", ("cluster",)),
-    "vault_expire_num_irrevocable_leases": ("holdfast_leases_irrevocable", ()),
-    "vault_identity_entity_count": ("holdfast_entities", ("cluster",)),
-    "vault_raft_peers": ("holdfast_peers", ()),
-    "vault_raft_storage_stats_applied_index": ("holdfast_applied_index", ("cluster", "peer_id")),
-    "vault_raft_storage_stats_commit_index": ("holdfast_commit_index", ("cluster", "peer_id")),
-    "vault_raft_storage_stats_term": ("holdfast_term", ("cluster", "peer_id")),
-    "vault_secret_kv_count": ("holdfast_secrets", ("cluster",)),
-    "vault_token_count": ("holdfast_tokens", ("cluster",)),
-}
-"""Each alias, its source gauge, and the labels that Vault adds."""
+from holdfast.server.telemetry.quantiles import RecentQuantiles
+from holdfast.server.telemetry.vault_series import SERIES, Kind, Series
 
-COUNTER_ALIASES = {
-    "vault_quota_lease_count_violation": "holdfast_lease_quota_refusals_total",
-    "vault_quota_rate_limit_violation": "holdfast_rate_limit_refusals_total",
-}
-
-JSON_NAMES = {
-    name.replace(".", "_"): name
-    for name in (
-        "vault.autopilot.failure_tolerance",
-        "vault.autopilot.healthy",
-        "vault.autopilot.node.healthy",
-        "vault.core.active",
-        "vault.core.in_flight_requests",
-        "vault.core.unsealed",
-        "vault.expire.num_irrevocable_leases",
-        "vault.expire.num_leases",
-        "vault.identity.entity.count",
-        "vault.quota.lease_count.violation",
-        "vault.quota.rate_limit.violation",
-        "vault.raft.peers",
-        "vault.raft_storage.stats.applied_index",
-        "vault.raft_storage.stats.commit_index",
-        "vault.raft_storage.stats.term",
-        "vault.secret.kv.count",
-        "vault.token.count",
-    )
-}
-"""Each alias, and its name in Vault's JSON format."""
+_COUNTER_TYPES = [
+    (f"# TYPE {name} untyped\n".encode(), f"# TYPE {name} counter\n".encode())
+    for name, series in SERIES.items()
+    if series.kind is Kind.COUNTER
+]
 
 
-def vault_aliases(families: Iterable[Metric], *, cluster: str, node_id: str) -> list[Metric]:
-    """Return the aliases of a node's metrics. An alias is absent while its source is."""
-    samples: defaultdict[str, list[Sample]] = defaultdict(list)
-    for family in families:
-        for sample in family.samples:
-            samples[sample.name].append(sample)
-    aliases: dict[str, Metric] = {}
+class VaultAliases:
+    """Builds the series of one node."""
 
-    def add(name: str, source: str, labels: Mapping[str, str], value: float, kind: str = "gauge") -> None:
-        assert name in JSON_NAMES
-        family = aliases.setdefault(name, Metric(name, f"Vault's name for {source}.", kind))
-        family.add_sample(name, dict(labels), value)
+    def __init__(self, *, cluster: str, node_id: str) -> None:
+        identity = {"cluster": cluster, "peer_id": node_id}
+        self._identity = {
+            name: {label: identity[label] for label in series.labels.split() if label in identity}
+            for name, series in SERIES.items()
+        }
+        self._quantiles: defaultdict[str, RecentQuantiles] = defaultdict(RecentQuantiles)
 
-    identity, of_cluster = {"cluster": cluster, "peer_id": node_id}, {"cluster": cluster}
-    for name, (source, added) in _SAME_VALUE.items():
-        for sample in samples[source]:
-            add(name, source, sample.labels | {label: identity[label] for label in added}, sample.value)
+    def build(self, families: Iterable[Metric], now_s: float) -> list[Metric]:
+        """Return the series for the metrics of all of a node's processes. A series is absent while its source is."""
+        samples: defaultdict[str, list[Sample]] = defaultdict(list)
+        for family in families:
+            for sample in family.samples:
+                samples[sample.name].append(sample)
+        _derive_gauges(samples)
+        return [
+            self._build_family(name, series, sources, now_s)
+            for name, series in SERIES.items()
+            if (sources := samples[series.source or name])
+        ]
+
+    def _build_family(self, name: str, series: Series, sources: list[Sample], now_s: float) -> Metric:
+        is_counter = series.kind in (Kind.COUNTER, Kind.UNTYPED)
+        family = Metric(name, series.description, "unknown" if is_counter else series.kind)
+        if series.kind is Kind.SUMMARY:
+            family.samples = self._quantiles[name].summarize(name, sources, now_s)
+            return family
+        for sample in _sum_by_quota(sources) if series.kind is Kind.UNTYPED else sources:
+            family.samples.append(Sample(name, sample.labels | self._identity[name], sample.value))
+        return family
+
+
+def declare_counters(exposition: bytes) -> bytes:
+    """Give Vault's counters their type. The client library would append `_total` to the name of a counter."""
+    for untyped, counter in _COUNTER_TYPES:
+        exposition = exposition.replace(untyped, counter, 1)
+    return exposition
+
+
+def _derive_gauges(samples: Mapping[str, list[Sample]]) -> None:
+    def add(name: str, value: float) -> None:
+        samples[name].append(Sample(name, {}, value))
+
     leads = any(role.value and role.labels["role"] == "leader" for role in samples["holdfast_role"])
     for sealed in samples["holdfast_sealed"]:
-        add("vault_core_unsealed", "the inverse of holdfast_sealed", of_cluster, 1 - sealed.value)
-        add("vault_core_active", "being the unsealed leader", of_cluster, float(leads and not sealed.value))
+        add("vault_core_unsealed", 1 - sealed.value)
+        add("vault_core_active", float(leads and not sealed.value))
     for leases, tokens in zip(samples["holdfast_leases"], samples["holdfast_tokens"], strict=True):
-        add("vault_expire_num_leases", "holdfast_leases plus holdfast_tokens", {}, leases.value + tokens.value)
-    for name, source in COUNTER_ALIASES.items():
-        by_quota: defaultdict[str, float] = defaultdict(float)
-        for sample in samples[source]:
-            by_quota[sample.labels["quota"]] += sample.value
-        for quota, count in by_quota.items():  # untyped, because the client library appends _total to a counter's name
-            add(name, source, {**of_cluster, "name": quota}, count, "unknown")
-    return list(aliases.values())
+        add("vault_expire_num_leases", leases.value + tokens.value)
+    for committed, applied in zip(samples["holdfast_commit_index"], samples["holdfast_applied_index"], strict=True):
+        add("vault_raft_storage_stats_fsm_pending", max(0, committed.value - applied.value))
+
+
+def _sum_by_quota(samples: Iterable[Sample]) -> list[Sample]:
+    """Add up the namespaces, because Vault has only the quota's name as a label."""
+    counts: defaultdict[str, float] = defaultdict(float)
+    for sample in samples:
+        counts[sample.labels["quota"]] += sample.value
+    return [Sample("", {"name": quota}, count) for quota, count in counts.items()]

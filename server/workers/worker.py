@@ -142,6 +142,7 @@ class Worker:
             self._serve_call,
             self._metrics.limits,
             BatchedReads(self._core.read_batch, self._core.inspector, self._interceptor),
+            self._metrics.process.statuses,
         )
         self._hints = NodeHints(accepts_batches=False, is_secondary=False, leader_address="", log_levels={})
         send_line = partial(asyncio.get_running_loop().call_soon_threadsafe, link.notify, "log_line")

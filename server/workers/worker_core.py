@@ -64,6 +64,7 @@ class WorkerCore:
             runtime=runtime,
             on_failure=metrics.audit_failure,
             on_outage=on_audit_outage,
+            measurements=metrics.process.core,
             main=main,
         )
         network = NetworkGuard(
@@ -94,6 +95,7 @@ class WorkerCore:
             main=main,
             on_clear=clear_dependent_caches,
             on_authorized=clients.note,
+            measurements=metrics.process.core,
         )
         self.inspector = self._core.inspector
         self._consensus.subscribe(self._applied)

@@ -9,6 +9,7 @@ from prometheus_client.core import Metric
 from support.checkout import ROOT, tracked
 
 from holdfast.server.telemetry.metrics import CallMeter, Metrics
+from holdfast.server.telemetry.vault_series import SERIES
 from reference.markdown import page, prose, table
 
 INTRODUCTION = """\
@@ -16,6 +17,12 @@ A node serves these metrics in Prometheus format at `/metrics` on the metrics po
 `/v1/sys/metrics?format=prometheus`, together with the standard `process_*` and `python_gc_*` metrics.
 Some appear only on the leader, or only with replication or a seal provider.
 [Monitoring](../operations/monitoring.md) suggests alerts."""
+
+
+VAULT_NAMES = """\
+## Vault's names
+Timers are summaries in milliseconds. [Monitoring](../operations/monitoring.md#vaults-metric-names) lists the
+differences from Vault, and the metrics that Holdfast does not serve."""
 
 
 class Placeholder(float):
@@ -42,8 +49,13 @@ def pages() -> dict[str, str]:
             name = family.name + ("_total" if family.type == "counter" else "")
             label_names = ", ".join(f"`{label}`" for label in labels)
             rows[name] = [f"`{name}`", family.type, label_names, prose(family.documentation)]
-    listing = table(["metric", "type", "labels", "description"], (rows[name] for name in sorted(rows)))
-    return {"metrics.md": page("Metrics", INTRODUCTION, listing)}
+    columns = ["metric", "type", "labels", "description"]
+    listing = table(columns, (rows[name] for name in sorted(rows)))
+    vault_rows = (
+        [f"`{name}`", series.kind, ", ".join(f"`{label}`" for label in series.labels.split()), series.description]
+        for name, series in sorted(SERIES.items())
+    )
+    return {"metrics.md": page("Metrics", INTRODUCTION, listing, VAULT_NAMES, table(columns, vault_rows))}
 
 
 def _registered() -> Iterator[tuple[Metric, tuple[str, ...]]]:

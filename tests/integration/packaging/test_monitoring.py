@@ -1,13 +1,8 @@
 """The files in packaging/monitoring, against a real Prometheus that scrapes a primary and its secondary."""
 
-import contextlib
 import json
-import math
 import re
 import subprocess
-import urllib.parse
-import urllib.request
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +11,10 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 from reference.metrics import pages
 from support.checkout import ROOT
-from support.processes.running import Running, configured, eventually, running_cluster
+from support.processes.running import configured, eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
+from support.servers.prometheus import prometheus, scrape_job
 
-from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import Overloaded
 
 MONITORING = ROOT / "packaging/monitoring"
@@ -49,41 +44,6 @@ def test_the_alert_rules_use_only_metrics_that_exist() -> None:
     assert used - known == set()
 
 
-@contextlib.contextmanager
-def prometheus(folder: Path, jobs: dict[str, Running]) -> Iterator[Any]:
-    """Run Prometheus with the alert rules, and yield a function that returns the finite values of a query."""
-    scrapes = [
-        {
-            "job_name": name,
-            "scheme": "https",
-            "tls_config": {"ca_file": str(running.cluster.ca_file)},
-            "static_configs": [{"targets": [node.metrics_address for node in running.cluster.nodes]}],
-        }
-        for name, running in jobs.items()
-    ]
-    intervals = {"scrape_interval": "1s", "evaluation_interval": "1s"}
-    config = {"global": intervals, "rule_files": [str(MONITORING / "alerts.yaml")], "scrape_configs": scrapes}
-    (folder / "prometheus.yaml").write_text(yaml.safe_dump(config))
-    address = f"127.0.0.1:{free_ports(1)[0]}"
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-    def query(expression: str) -> list[float]:
-        url = f"http://{address}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
-        try:
-            with opener.open(url, timeout=30) as response:
-                series = json.load(response)["data"]["result"]
-        except OSError:  # Prometheus is starting, or the query is invalid
-            return []
-        return [value for item in series if math.isfinite(value := float(item["value"][1]))]
-
-    options = ["--config.file=prometheus.yaml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
-    with subprocess.Popen([require("prometheus"), *options], cwd=folder) as process:
-        try:
-            yield query
-        finally:
-            process.kill()
-
-
 @pytest.mark.exhaustive
 @pytest.mark.slow
 @pytest.mark.requires("prometheus")
@@ -91,7 +51,7 @@ def test_every_dashboard_query_returns_data(tmp_path: Path) -> None:
     with (
         running_cluster(1, configured(telemetry={"usage_interval": "1s"})) as primary,
         running_cluster(1, configured(telemetry={"vault_aliases": False})) as secondary,
-        prometheus(tmp_path, {"holdfast": primary}) as query,
+        prometheus(tmp_path, MONITORING / "alerts.yaml", [scrape_job("holdfast", primary)]) as query,
         primary.client() as client,
     ):
         write = client.logical.write
@@ -128,7 +88,7 @@ def test_every_dashboard_query_returns_data(tmp_path: Path) -> None:
         eventually(lambda: query("vault_core_active * vault_core_unsealed") == [1], "the node is active", every_s=0.5)
         violations = 'vault_quota_rate_limit_violation{name="tight"} > 0'
         eventually(lambda: query(violations), "the violation is counted", every_s=0.5)
-        documentation = (ROOT / "docs/operations/monitoring.md").read_text()
+        documentation = pages()["metrics.md"]
         assert len(aliases) > 10
         assert [alias for alias in aliases if f"`{alias}`" not in documentation] == []
         assert "vault_" not in secondary.metrics(secondary.cluster.nodes[0])

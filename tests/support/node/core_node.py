@@ -26,6 +26,7 @@ from holdfast.core.binary.backends import Backends
 from holdfast.core.client_count.recorder import ClientRecorder
 from holdfast.core.core import Core
 from holdfast.core.leases.other_clusters import OtherClusters
+from holdfast.core.measurements import Measurements
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Limits
@@ -97,6 +98,7 @@ class CoreNode:
         on_authorized: Callable[..., None] = lambda *_: None,
         on_acme_order: Callable[..., None] = lambda *_: None,
         binary: Backends | None = None,
+        measurements: Measurements | None = None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
@@ -126,6 +128,7 @@ class CoreNode:
             barrier=self.open_barrier,
             runtime=self.runtime,
             audit=audit or AuditBroker(()),
+            measurements=measurements,
             plugins=Plugins(
                 engines=served,
                 methods={method.type: method for method in (UserpassMethod(), ApproleMethod(), *methods)},

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import dataclasses
 import re
+from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -73,6 +74,7 @@ class ReadFront:
         self.device = Device()
         self.general_calls = 0
         self.metrics: list[tuple[str, str]] = []
+        self.statuses: defaultdict[int, int] = defaultdict(int)
         self.authorized: list[Any] = []
         self.node = CoreNode(
             audit=AuditBroker([self.device], deadline_s=600),
@@ -108,6 +110,7 @@ class ReadFront:
                 key_file=Path(),
                 settings=ListenerSettings(bind="", tls_disable=True, **settings),
                 reads=reads,
+                statuses=self.statuses,
             )
             for reads in (BatchedReads(self.read_batch, core.inspector, self.interceptor), None)
         )

@@ -2,12 +2,13 @@
 
 from collections.abc import AsyncIterator
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
 from support.node.core_node import CoreNode
 
+from holdfast.core.background import record_counts, token_groups
 from holdfast.core.background import usage as survey_module
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.usage import KEYS_PER_PAUSE, Usage, UsageSurvey
@@ -91,6 +92,40 @@ async def test_all_namespaces_are_counted() -> None:
     await node.ask("delete", "sys/mounts/v2")
     assert await rig.usage(599) is usage, "not due yet"
     assert (await rig.usage(1)).reported[Measure.SECRETS, "kv"] == 5
+
+
+async def test_tokens_are_grouped_by_method_and_initial_ttl() -> None:
+    rig = Rig()
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/auth/people", {"type": "userpass"})
+    await node.ask("update", "auth/people/users/amy", {"password": "secret", "token_ttl": "90m"})
+    await node.ask("update", "auth/people/login/amy", {"password": "secret"}, token="")
+    created = [await node.token_by("auth/token/create", data) for data in ({}, {"ttl": "1h"}, {"ttl": "31d"})]
+    groups = (await rig.usage()).token_groups
+    assert groups.by_method == {("root", "token"): 3, ("root", "userpass"): 1}
+    assert groups.by_ttl == {("root", "1h"): 1, ("root", "2h"): 1, ("root", "+Inf"): 2}
+
+    await node.ask("update", "auth/token/revoke", {"token": created[1]})
+    await node.ask("update", "auth/token/create", {"ttl": "20m"})
+    await node.ask("delete", "sys/auth/people")
+    assert (await rig.usage()).token_groups.by_ttl == {("root", "20m"): 1, ("root", "+Inf"): 2}
+
+
+@pytest.mark.parametrize("changed_max", [1, 100], ids=["listed again", "updated"])
+async def test_a_later_survey_decodes_only_new_tokens(monkeypatch: pytest.MonkeyPatch, changed_max: int) -> None:
+    monkeypatch.setattr(record_counts, "CHANGED_MAX", changed_max)
+    decode = Mock(wraps=token_groups.decode)
+    monkeypatch.setattr(token_groups, "decode", decode)
+    rig = Rig()
+    node = await rig.node.bootstrap()
+    created = [await node.token_by("auth/token/create", {"ttl": "1h"}) for _ in range(5)]
+    await rig.usage()
+    decode.reset_mock()
+    await node.ask("update", "auth/token/revoke", {"token": created[0]})
+    for _ in range(2):
+        await node.ask("update", "auth/token/create", {"ttl": "2h"})
+    assert (await rig.usage()).token_groups.by_ttl == {("root", "1h"): 4, ("root", "2h"): 2}
+    assert decode.call_count == 2
 
 
 async def test_usage_is_reported_only_by_unsealed_leader(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -57,6 +57,15 @@ async def test_a_quota_counts_each_read_once(protocol):
         assert outcomes == ["OK", "OK", "NOT_FOUND", "OK", "OK", "RESOURCE_EXHAUSTED"]
 
 
+@each_protocol
+async def test_the_status_of_each_response_of_vaults_api_is_counted_once(protocol):
+    async with warm(protocol) as (front, read):
+        front.statuses.clear()
+        for name in ("a", "none", "a"):
+            await read(name)
+        assert front.statuses == ({} if protocol == "grpc" else {200: 2, 404: 1})
+
+
 async def test_a_read_that_a_worker_or_another_node_has_counted_is_not_counted_again():
     async with warm() as (front, _):
         node = front.node
