@@ -27,7 +27,8 @@ JOBS = ("holdfast", "vault")
 ALERTS = {
     "NodeSealed": "min by (job) (vault_core_unsealed) < 1",
     "AllNodesSealed": "max by (job) (vault_core_unsealed) < 1",
-    "NoActiveNode": "max by (job) (vault_core_active) < 1",
+    # A Vault that has been sealed since its start has no vault_core_active.
+    "NoActiveNode": "group by (job) (up) unless group by (job) (vault_core_active > 0)",
     "MostNodesStandBy": "avg by (job) (vault_core_active) < 0.51",
     "MemberUnhealthy": "vault_autopilot_healthy < 1",
     "NoFailureTolerance": "vault_autopilot_failure_tolerance < 1",
@@ -70,6 +71,7 @@ class Product:
     """A cluster of three nodes. The functions take the index of a node."""
 
     nodes: Sequence[Api]
+    stop: Callable[[int], None]
     restart_sealed: Callable[[int], None]
     unseal: Callable[[int], None]
     scrape: Callable[[int], str]
@@ -118,7 +120,7 @@ def three_vaults(folder: Path) -> Iterator[Product]:
             node.token = nodes[0].token
             node.write("sys/storage/raft/join", leader_api_addr=nodes[0].url)
             unseal(index)
-        yield Product(nodes, restart_sealed, unseal, scrape)
+        yield Product(nodes, lambda index: nodes[index].stop(), restart_sealed, unseal, scrape)
 
 
 @contextlib.contextmanager
@@ -128,6 +130,7 @@ def as_product(running: Running) -> Iterator[Product]:
         apis = [Api(f"https://{node.api_address}", running.token, running.cluster.ca_file) for node in nodes]
         yield Product(
             [stack.enter_context(contextlib.closing(api)) for api in apis],
+            stop=lambda index: nodes[index].kill(),
             restart_sealed=lambda index: running.kill_and_start(nodes[index]),
             unseal=lambda index: running.unseal(nodes[index]),
             scrape=lambda index: running.metrics(nodes[index]),
@@ -256,16 +259,22 @@ def compare_declarations(both: Comparison) -> None:
     assert not re.search("private|people|amy", "".join(map(both.products[0].scrape, range(3))))
 
 
-def compare_a_sealed_follower(both: Comparison) -> None:
-    alerts = "NodeSealed", "MemberUnhealthy", "NoFailureTolerance"
+def compare_a_failed_follower(both: Comparison) -> None:
+    alerts = "MemberUnhealthy", "NoFailureTolerance"
     followers = [(product, product.find(is_leader=False)) for product in both.products]
     with both.causing(*alerts):
         for product, index in followers:
+            product.stop(index)
+    with both.causing("NodeSealed"):
+        for product, index in followers:
             product.restart_sealed(index)
+    tolerance = "vault_autopilot_failure_tolerance{JOB}"
+    eventually(lambda: both.values(tolerance) == [[1], [0]], "only Holdfast's sealed node votes", every_s=0.5)
+    both.await_alerts("MemberUnhealthy", are_firing=True)
     both.await_alerts("AllNodesSealed", "NoActiveNode", are_firing=False)
     for product, index in followers:
         product.unseal(index)
-    both.await_alerts(*alerts, are_firing=False)
+    both.await_alerts(*alerts, "NodeSealed", are_firing=False)
 
 
 @pytest.mark.exhaustive
@@ -306,7 +315,7 @@ def test_the_same_events_raise_the_same_alerts(tmp_path: Path) -> None:
             for product in products:
                 product.leader.write("auth/token/create", policies=["default"], ttl="31d")
         compare_declarations(both)
-        compare_a_sealed_follower(both)
+        compare_a_failed_follower(both)
 
         with both.causing("SteppedDown"):
             for product in products:
