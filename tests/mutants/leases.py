@@ -30,7 +30,12 @@ MUTANTS = (
     Mutant(
         "lease_in_the_term_of_a_transfer",
         "the old leader answers reads after its successor was elected, for which voters did not wait",
-        Edit(raft("leader"), "Leadership.drive_transfer", "self.end_lease()", ""),
+        Edit(
+            raft("leader"),
+            "Leadership.drive_transfer",
+            "self.end_lease()\nif self._send(self.transfer_target, TimeoutNow(term=self._term)): ...",
+            "if self._send(self.transfer_target, TimeoutNow(term=self._term)): ...",
+        ),
         (
             unit("lease", "no_lease_for_rest_of_term_after_leadership_transfer"),
             scene("thesis_6_4_1_no_lease_after_transfer"),
