@@ -203,6 +203,8 @@ def read_settings(env: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[
     if value := lookup(env, "WRAP_TTL"):
         settings["wrap_ttl_s"] = parse_duration(value, field="HOLDFAST_WRAP_TTL").total_seconds()
     settings.update({key: value for key, value in overrides.items() if value is not None})
+    if overrides.get("ca_directory"):
+        settings.pop("ca_file", None)
     if "ca_file" not in settings and "ca_data" not in settings:
         if value := lookup(env, "CACERT_BYTES"):
             settings["ca_data"] = value

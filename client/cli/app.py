@@ -269,9 +269,9 @@ class App:
     def print_error(self, error: HoldfastError) -> None:
         """Print an error to standard error."""
         is_vault = self.follows(Difference.ERRORS)
-        click.echo(
-            self.reword(format_as_vault(error) if is_vault else format_for_stderr(error, self.error_format)), err=True
-        )
+        text = format_as_vault(error) if is_vault else format_for_stderr(error, self.error_format)
+        has_stored_names = is_vault and not isinstance(error, LocalError)
+        click.echo(text if has_stored_names else self.reword(text), err=True)
 
     @property
     def error_format(self) -> Format:

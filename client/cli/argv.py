@@ -95,7 +95,13 @@ def _options(command: click.Command, *, below: bool = False) -> Iterable[click.O
                 yield from _options(part, below=True)
 
 
-def move_accessor_switch(arguments: Sequence[str]) -> Sequence[str]:
+def adapt_switches(arguments: Sequence[str]) -> Sequence[str]:
+    """Rewrite the flags that are switches in Vault's command, and take a value in ours."""
+    words = [f"{word}=true" if re.fullmatch("--?cleanup-dead-servers", word) else word for word in arguments]
+    return _move_accessor_switch(words)
+
+
+def _move_accessor_switch(arguments: Sequence[str]) -> Sequence[str]:
     """Move the switch `-accessor` of Vault's `token` commands to the accessor, which follows all flags."""
     switches = [word for word in arguments if re.fullmatch("--?accessor(=true|=false)?", word)]
     if not switches or arguments[0] != "token":

@@ -121,7 +121,7 @@ def enable(app: App, /, type_: str, path: str, **flags: Any) -> None:
     app.write(f"sys/auth/{path}", parameters)
     app.print_message(
         f"Enabled the {named} auth method at auth/{path}/.",
-        vault=f"Success! Enabled {named} {'plugin' if type_ == 'plugin' else 'auth method'} at: {path}/",
+        vault=f"Success! Enabled {named} auth method at: {path}/",
     )
 
 

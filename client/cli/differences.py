@@ -57,17 +57,21 @@ class Difference(enum.Enum):
     )
     COMMANDS = Behaviors(
         "commands",
-        f"has no `migrate` and no `completion`. `version` prints `Vault v{VAULT_VERSION}` and the build",
-        "has both, and prints Holdfast's version",
+        "has no `migrate` and no `completion`, and exits with 127 for an unknown command."
+        f" `version` prints `Vault v{VAULT_VERSION}` and the build",
+        "has both, exits with 1, and prints Holdfast's version",
         Scope.ALL_COMMANDS,
     )
-    ACCESSOR_FLAG = Behaviors(
-        "`token -accessor`", "is a switch, which other flags may follow", "takes the next argument", Scope.ALL_COMMANDS
+    SWITCHES = Behaviors(
+        "`-accessor`, `-cleanup-dead-servers`",
+        "reads them as switches, which other flags may follow",
+        "takes the next argument as their value",
+        Scope.ALL_COMMANDS,
     )
     REQUESTS = Behaviors(
         "requests",
-        "uses Vault's HTTP API, with its defaults, its rights and all of Vault mode. It retries twice, within 60"
-        " seconds, and does not fail over",
+        "uses Vault's HTTP API, with its defaults, its rights and all of Vault mode. It waits 60 seconds for a"
+        " response, retries twice, and does not fail over",
         "uses gRPC, to which only part of Vault mode applies. It retries writes safely, and fails over",
     )
     OUTPUT = Behaviors(
@@ -92,7 +96,7 @@ class Difference(enum.Enum):
         "empty results",
         "exits with 2 from the table of `audit list` without a device, and with 1 if `-field` names no field. An"
         " empty list in JSON is `{}`",
-        "exits with 0 and 2, and prints nothing",
+        "exits with 0 and 2, and prints no `{}`",
     )
     TOKEN_CREATION = Behaviors(
         "`token create`",
@@ -113,6 +117,73 @@ class Difference(enum.Enum):
     )
     SNAPSHOT_FILE = Behaviors("`snapshot save`", "replaces an existing file", "needs `-force` for that")
     DEV_SERVER = Behaviors("`server -dev`", "behaves as Vault", "needs `-dev-vault-mode` for that")
+
+    MISSING_COMMANDS = Behaviors(
+        "other commands",
+        "has `debug`, `hcp`, `pki`, `transform`, `version-history`, `operator migrate`, `operator usage`,"
+        " `operator utilization`, `plugin runtime` and `plugin reload-status`. `operator raft join`,"
+        " `operator raft snapshot inspect` and `operator diagnose` work with its own nodes and files",
+        "says what to use instead. The last three have [their own flags and output](commands.md): the request to join"
+        " goes to the cluster, not to the new node",
+        Scope.NOWHERE,
+    )
+    MISSING_FLAGS = Behaviors(
+        "other flags",
+        "has `-migrate` for unsealing, `-recovery-token`, `-consul-auto`, `-consul-service`, `-dr-token` for Raft,"
+        " `-disable-upgrade-migration`, `-unlock-key` in every command, `-download`, `-oci_image` and `-runtime` for"
+        " plugins, and for the server `-dev-cluster-json`, `-exit-on-core-shutdown`, `-experiment`, `-log-file`,"
+        " `-log-rotate-bytes`, `-log-rotate-duration`, `-log-rotate-max-files`, `-pprof-dump-dir` and `-recovery`",
+        "rejects them. Only `holdfast` has shell completion",
+        Scope.NOWHERE,
+    )
+    WORDING = Behaviors(
+        "explanations",
+        "has its own help, reports progress, and explains the results of `login`, `init` and `rekey`",
+        "has other words there, and `path-help` has no OpenAPI document and is audited as a read. Its tables escape"
+        " control characters",
+        Scope.NOWHERE,
+    )
+    FAILURES = Behaviors(
+        "how a command fails",
+        "exits with 2 for some invalid settings and files, for `kv patch` on version 1, and for `init -status` without"
+        " a server; with 1 for `auth help` of an unknown path; with 3 for a failed `transit import`. A failed `patch`"
+        " prints a deleted version's metadata",
+        "exits with 1, 2 and 2 in these cases, and prints only the error. The HTTP status may differ for `path-help`,"
+        " plugins, an invalid snapshot, and unsealing before `init`",
+        Scope.NOWHERE,
+    )
+    REJECTED = Behaviors(
+        "requests without effect",
+        "accepts `remove-peer` of an unknown node, `autopilot set-config` without a setting, and `auth tune -version`",
+        "exits with 2",
+        Scope.NOWHERE,
+    )
+    ACCEPTED = Behaviors(
+        "requests that fail in Vault",
+        "fails for an unknown version of a built-in plugin, for `plugin reload -mounts`, and for"
+        " `kv get -wrap-ttl -field=wrapping_token`",
+        "ignores the version, and does the other two",
+        Scope.NOWHERE,
+    )
+    FEWER_REQUESTS = Behaviors(
+        "further requests",
+        "sends empty parameters for some flags that were not given, polls after `move`, and looks a plugin up before"
+        " `deregister`",
+        "does not. A mount's `options` are then empty instead of null",
+        Scope.NOWHERE,
+    )
+    CLUSTER_FACTS = Behaviors(
+        "facts about the cluster",
+        "lists Vault's plugins and versions, and each member's host name, version and delays",
+        "lists Holdfast's plugins and versions, and the members' IDs. Every built-in mount is `supported`",
+        Scope.NOWHERE,
+    )
+    SPELLING = Behaviors(
+        "spelling",
+        "turns the number `1.50` into `1.5`, and quotes every file name in `-output-curl-string`",
+        "keeps the number, and quotes where a shell needs it. A wrapped response has a `request_id`",
+        Scope.NOWHERE,
+    )
 
 
 VAULT_COMMANDS = frozenset(

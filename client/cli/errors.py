@@ -57,14 +57,14 @@ class NoValue(errors.NotFound):
 
 
 @contextmanager
-def reading(path: str) -> Iterator[None]:
+def reading(path: str, phrase: str = "No value found at") -> Iterator[None]:
     """Turn NotFound into NoValue."""
     try:
         yield
     except NoValue:
         raise
     except errors.NotFound as error:
-        missing = NoValue(error.message, path=path)
+        missing = NoValue(error.message, path=path, phrase=phrase)
         missing.field = error.field
         missing.details = error.details
         raise missing from None

@@ -50,6 +50,7 @@ def open_stream_at(
     headers = {
         **(upgrade or {}),
         "User-Agent": USER_AGENT,
+        **dict(config.headers),
         "X-Vault-Token": config.token,
         "X-Vault-Namespace": config.namespace,
         "X-Vault-MFA": config.mfa,

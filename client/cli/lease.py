@@ -53,7 +53,9 @@ def renew(app: App, lease_id: str, increment: str) -> None:
       holdfast lease renew database/creds/web/LEASE
       holdfast lease renew -increment=1h database/creds/web/LEASE
     """
-    parameters = {"lease_id": lease_id} | ({"increment": increment} if increment else {})
+    parameters = {"lease_id": lease_id} | (
+        {"increment": increment or 0} if increment or app.follows(Difference.REQUESTS) else {}
+    )
     with app.client() as client:
         response = client.logical.write("sys/leases/renew", parameters)
     show_response(app, response, "")

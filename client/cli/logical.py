@@ -151,6 +151,8 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "delete"):
         response = client.logical.delete(path, parameters)
+    if response.data is None and app.follows(Difference.OUTPUT):
+        field = ""
     show_response(
         app, response, field, done="Deleted.", vault=f"Success! Data deleted (if it existed) at: {path.strip('/')}"
     )

@@ -14,7 +14,7 @@ import click
 
 import holdfast
 from holdfast.client.cli.app import SETTINGS, App, Command, Group
-from holdfast.client.cli.argv import Vocabulary, move_accessor_switch, normalize
+from holdfast.client.cli.argv import Vocabulary, adapt_switches, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
 from holdfast.client.cli.differences import VAULT_PROGRAM, VAULT_VERSION, Difference
 from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, show_usage
@@ -120,6 +120,7 @@ Examples:
   holdfast status
   holdfast kv get secret/myapp/db
 """
+_EXIT_UNKNOWN_COMMAND = 127
 _NOT_IN_VAULT = ("completion", "context", "migrate")
 
 
@@ -140,8 +141,8 @@ def run(arguments: Sequence[str], app: App) -> int:
     root = cli
     if app.follows(Difference.COMMANDS):
         root = _vault_root()
-    if app.follows(Difference.ACCESSOR_FLAG):
-        arguments = move_accessor_switch(arguments)
+    if app.follows(Difference.SWITCHES):
+        arguments = adapt_switches(arguments)
     try:
         result = root.main(
             normalize(arguments, Vocabulary.of_line(root, arguments)),
@@ -154,7 +155,8 @@ def run(arguments: Sequence[str], app: App) -> int:
         return EXIT_LOCAL
     except click.ClickException as error:
         click.echo(show_usage(error, app.error_format), err=True)
-        return EXIT_LOCAL
+        is_unknown = arguments and not arguments[0].startswith("-") and root.part(arguments[0]) is None
+        return _EXIT_UNKNOWN_COMMAND if is_unknown and app.follows(Difference.COMMANDS) else EXIT_LOCAL
     except HoldfastError as error:
         app.print_error(error)
         return exit_code(error)

@@ -75,6 +75,12 @@ def info(app: App, kind: str, name: str, version: str, field: str) -> None:
     """
     with app.client() as client:
         details = client.logical.read(f"sys/plugins/catalog/{kind}/{name}", _selecting(version)).data or {}
+    if app.follows(Difference.OUTPUT):
+        details = {
+            "args": [],
+            **dict.fromkeys(("command", "deprecation_status", "oci_image", "runtime", "sha256"), ""),
+            **details,
+        }
     if field:
         app.show_field(details, field)
     elif app.follows(Difference.OUTPUT):
@@ -103,6 +109,8 @@ def register(
     """
     arguments = [argument for group in args for argument in group.split(",")]
     entry = {"sha256": sha256, "command": command or name, "args": arguments, "env": list(env), "version": version}
+    if app.follows(Difference.REQUESTS):
+        entry = {name: value for name, value in entry.items() if value}
     app.write(f"sys/plugins/catalog/{kind}/{name}", entry)
     app.print_message(f"Registered the plug-in {name}.", vault=f"Success! Registered plugin: {name}")
 

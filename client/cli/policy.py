@@ -13,12 +13,11 @@ from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_o
 from holdfast.client.cli.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
-from holdfast.client.cli.errors import EXIT_REMOTE, NoValue
+from holdfast.client.cli.errors import EXIT_REMOTE, reading
 from holdfast.client.cli.output import table
 from holdfast.client.cli.policy_format import NotHcl, format_policy
 from holdfast.client.cli.text import without_mark
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import NotFound
 
 
 @click.group("policy", cls=Group, context_settings=SETTINGS)
@@ -57,10 +56,8 @@ def read(app: App, name: str) -> None:
     Example:
       holdfast policy read default
     """
-    try:
+    with reading(name.lower(), "No policy named:"):
         data = app.read(f"sys/policies/acl/{name.lower()}")
-    except NotFound as error:
-        raise NoValue(error.message, path=name.lower(), phrase="No policy named:") from None
     app.show(data, lambda: str(data["policy"]).rstrip("\n"))
 
 

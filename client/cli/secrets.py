@@ -72,7 +72,7 @@ def enable(app: App, /, type_: str, path: str, **flags: Any) -> None:
     version = f" version={parameters.get('options', {}).get('version')}" if parameters["type"] == "kv" else ""
     app.print_message(
         f"Enabled the {parameters['type']}{version} secrets engine at {path}/.",
-        vault=f"Success! Enabled the {named} {'plugin' if type_ == 'plugin' else 'secrets engine'} at: {path}/",
+        vault=f"Success! Enabled the {named} secrets engine at: {path}/",
     )
 
 

@@ -302,6 +302,7 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
 @_path
 @_versions
 @mount_option
+@click.option("--field", expose_value=False, hidden=True, help="No effect, as in Vault.")
 @pass_app
 def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> None:
     """Soft-delete versions of a secret.
@@ -402,7 +403,8 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
         if app.follows(Difference.OUTPUT):
             from holdfast.client.cli.vault import kv as vault_kv
 
-            vault_kv.rollback(app, client, reader, location, version)
+            with reading(location.api_path("data")):
+                vault_kv.rollback(app, client, reader, location, version)
             return
         name, where = location.name, location.mount
         current = reader.kv.get_metadata(name, mount=where).current_version

@@ -13,7 +13,7 @@ from holdfast.client.cli.data import named_values
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.errors import reading
 from holdfast.client.cli.kv.paths import SecretLocation, connect, mount_and_path, warn_of_api_path
-from holdfast.client.cli.output import pairs, section, table, timestamp
+from holdfast.client.cli.output import Format, pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.local_errors import LocalError
@@ -157,7 +157,8 @@ def patch(
             if app.follows(Difference.REQUESTS):
                 raise
             _read_and_write(app, client, location, changes, denial)
-    app.print_message("Metadata written.", vault=f"Success! Data written to: {location.api_path('metadata')}")
+    if app.format is Format.TABLE:
+        app.print_message("Metadata written.", vault=f"Success! Data written to: {location.api_path('metadata')}")
 
 
 def _read_and_write(

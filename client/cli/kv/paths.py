@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holdfast.client.cli.app import App
+from holdfast.client.cli.differences import Difference
 from holdfast.client.local_errors import LocalError
 from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
@@ -65,8 +66,10 @@ class SecretLocation:
 def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool = False) -> SecretLocation:
     """Resolve a secret's location by looking up its mount. Raises LocalError like `mount_and_path`.
 
-    If the token cannot see the mount, the location is guessed: the request will be denied anyway.
+    If the token cannot see the mount, the location is guessed: the request will be denied anyway. Vault's API gets no
+    guess, because a version 1 mount would store a request for version 2 as it is.
     """
+    is_vault = app.follows(Difference.REQUESTS)
     guess = SecretLocation(*mount_and_path(mount, path, whole_mount=whole_mount))
     whole = f"{mount.strip('/')}/{_clean(path)}".strip("/") if mount.strip("/") else guess.path
     try:
@@ -78,16 +81,17 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
                 f"the mount could not be looked up, so this output assumes KV version 2 at {guess.mount}/. If that is"
                 " wrong, set -mount. For version 1, use `holdfast read`, `write`, `list` or `delete` instead of `kv`."
             )
-        elif not isinstance(error, NotFound | PermissionDenied | Unimplemented):
+        elif is_vault or not isinstance(error, NotFound | PermissionDenied | Unimplemented):
             raise
         return guess
     mount_path = str(response["path"]).strip("/")
-    if mount.strip("/") not in ("", mount_path):
+    if not is_vault and mount.strip("/") not in ("", mount_path):
         return guess
     name = whole.removeprefix(mount_path).strip("/")
     if not name and not whole_mount:
         raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
-    versioned = response["type"] == "kv" and (response.get("options") or {}).get("version") != "1"
+    version = (response.get("options") or {}).get("version")
+    versioned = response["type"] == "kv" and (version == "2" if is_vault else version != "1")
     return SecretLocation(mount_path, name, versioned)
 
 

@@ -162,7 +162,8 @@ def _log_in_as_vault(
         token_store(app).store(token)
         _warn_of_environment(app)
     if prints and not field and app.format is Format.TABLE:
-        click.echo(f"Success! You are now authenticated. The token is {'stored' if stores else 'not stored'}.\n")
+        outcome = "stored, and later commands use it" if stores else "not stored"
+        click.echo(f"Success! You are now authenticated.\nThe token is {outcome}.\nIt has these properties:\n")
     if prints:
         vault_output.show_secret(app, response, field)
 

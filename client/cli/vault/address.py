@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from holdfast.client.config import DEFAULT_ADDRESS, HTTPS_PORT, parse_address
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system import require_unix
 
 _DEFAULT_PORTS = {"https": HTTPS_PORT, "http": 80}
 _UNIX = "unix://"
@@ -26,6 +27,7 @@ class Address(NamedTuple):
 def parse_vault_address(text: str) -> Address:
     """Parse the value of VAULT_ADDR or `-address`. Without a scheme, it uses TLS and port 8200. Raises LocalError."""
     if text.startswith(_UNIX):
+        require_unix("an address with unix://")
         return Address("http://localhost:80", socket_path=text.removeprefix(_UNIX))
     if "," in text:
         raise LocalError("the address must be one URL. Only `holdfast` takes a list.", field="addresses")

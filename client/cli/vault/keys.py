@@ -104,9 +104,7 @@ def rekey(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
         if not step.get("complete"):
             _show_rekey(app, step)
         elif is_verifying:
-            click.echo(
-                "Rekey verification successful. The rekey operation is complete and the new keys are now active."
-            )
+            click.echo("Rekey verification successful. The new keys are now active.")
         else:
             _show_new_keys(app, step)
 

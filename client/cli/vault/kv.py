@@ -17,7 +17,9 @@ from holdfast.client.cli.vault.output import (
     show_keys,
     show_secret,
     show_warnings,
+    sort_fields,
 )
+from holdfast.common import json_codec
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
@@ -136,7 +138,10 @@ def get_metadata(app: App, client: Client, location: SecretLocation, field: str)
     general = dict(response.data or {})
     versions = general.pop("versions", {})
     parts = [_path_section(path, "Metadata Path"), _section("Metadata", general)]
-    parts += [_section(f"Version {number}", versions[number]) for number in sorted(versions, key=int)]
+    for number in sorted(versions, key=int):
+        version = sort_fields(versions[number])
+        authors = {name: json_codec.dumps(value) for name, value in version.items() if isinstance(value, dict)}
+        parts.append(_section(f"Version {number}", version | authors))
     click.echo("\n\n".join(parts))
 
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 _SNAPSHOT = "sys/storage/raft/snapshot"
 _AUTOPILOT = "sys/storage/raft/autopilot"
+_STATE_DEFAULTS = {"non_voters": None, "redundancy_zones": None, "upgrade": None, "optimistic_failure_tolerance": 0}
 _ENVELOPE = (
     "request_id",
     "lease_id",
@@ -158,14 +159,21 @@ def show_autopilot_state(app: App) -> None:
         *(f"   {voter}" for voter in state["voters"]),
         "Servers:",
     ]
-    names = "name address status node_status healthy last_contact last_term last_index version node_type".split()  # noqa: SIM905
+    names = "name address status node_status healthy last_contact last_term last_index version node_type"
     for node_id, server in sorted(state["servers"].items()):
         lines.append(f"   {node_id}")
-        for name in names:
+        for name in names.split():
             value = server.get(name, "")
             label = f"{name.replace('_', ' ').title()}:"
             lines.append(f"      {label:<19}{str(value).lower() if isinstance(value, bool) else value}")
-    show(app, state, lambda: "\n".join(lines))
+    servers = {node_id: _with_go_names(server) for node_id, server in state["servers"].items()}
+    value = _with_go_names({**_STATE_DEFAULTS, **state, "servers": servers})
+    show(app, value, lambda: "\n".join(lines))
+
+
+def _with_go_names(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Rename fields such as `last_term` to `LastTerm`."""
+    return {"ID" if name == "id" else name.title().replace("_", ""): value for name, value in fields.items()}
 
 
 def save_snapshot(app: App, file: Path) -> None:

@@ -218,7 +218,7 @@ def _fields(response: LogicalResponse) -> dict[str, Any]:
         "request_id": response.request_id,
         "renewable": response.renewable,
         "refresh_interval": response.lease_duration_s,
-        "data": data,
+        "data": data.get("data", data),
         "warnings": list(response.warnings),
     }
 
