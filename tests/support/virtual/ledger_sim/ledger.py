@@ -76,6 +76,8 @@ class World(BaseWorld):
         passwords: dict[str, str] = {}
         self.accounts = {cluster.name: Accounts(passwords) for cluster in self.clusters}
         """The database of KV's rotators."""
+        self.has_rewound_rotation = False
+        """Whether a restore has undone a finished rotation of the KV secret, which the repair then reports."""
         database = partial(DatabaseEngine, Connections({PLUGIN: self.database}))
         for cluster in self.clusters:
             cluster.engines = (

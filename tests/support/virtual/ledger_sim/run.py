@@ -12,6 +12,7 @@ from unittest import mock
 from support.virtual.ledger_sim import steps
 from support.virtual.ledger_sim.interruptions import run_command
 from support.virtual.ledger_sim.ledger import Entry, World
+from support.virtual.ledger_sim.objects import find
 from support.virtual.ledger_sim.pairs import Pairs
 from support.virtual.replication_sim.environment import Violation
 from support.virtual.replication_sim.runner import Result, simulate
@@ -22,6 +23,7 @@ from holdfast.core.merge import planning
 from holdfast.proto.errors import NotFound
 
 UNSENT = f"{DR}/unsent"
+_ROTATED_LATER = "secret/metadata/shop remains: it was rotated after the snapshot"
 
 
 def run_seed(seed: int) -> Result:
@@ -49,16 +51,23 @@ class _Snapshot(NamedTuple):
     file: bytes
     verdicts: dict[Entry, bool]
     rotating_version: int
+    last_rotated: str
 
 
 async def _save(world: World, site: Site, name: str) -> _Snapshot:
     world.trace.add(f"{name} is saved")
     await asyncio.sleep(1)  # its time is in whole seconds, and the order within that second is unknown
     rotating_version = await _read_rotating_version(site)
+    last_rotated = await _read_last_rotated(site)
     file = await save(site)
     await asyncio.sleep(1)
     verdicts = {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
-    return _Snapshot(name, file, verdicts, rotating_version)
+    return _Snapshot(name, file, verdicts, rotating_version, last_rotated)
+
+
+async def _read_last_rotated(site: Site) -> str:
+    """Return when the KV secret last rotated. A rotation that a failover delayed can finish at any time."""
+    return (await find(site, "secret/rotation/shop")).get("last_rotated", "")
 
 
 async def _read_rotating_version(site: Site) -> int:
@@ -100,6 +109,8 @@ async def _restore_some(world: World, site: Site) -> _Snapshot:
         elif number and await _read_rotating_version(site) != snapshots[chosen[number - 1]].rotating_version:
             world.trace.add("  the restored key was overdue, and has rotated")
             has_written = True
+        if await _read_last_rotated(site) != snapshot.last_rotated:
+            world.has_rewound_rotation = True
         world.trace.add(f"{snapshot.name} is restored")
         await run_command(world, partial(restore, site, snapshot.file, skip_safety_copy=True), site)
         world.counts["second restores" if number else "restores"] += 1
@@ -125,6 +136,8 @@ async def _repair_findings(world: World, site: Site) -> None:
     if any("retry in a minute" in warning for warning in warnings):  # an interrupted rotation may still be running
         await asyncio.sleep(60)
         warnings = await repair(site)
+    if world.has_rewound_rotation:
+        warnings = [warning for warning in warnings if not warning.startswith(_ROTATED_LATER)]
     if warnings:
         raise Violation(f"repair: {warnings}")
 
