@@ -42,16 +42,17 @@ class Scope:
 
     def shared(self, name: str = "") -> str:
         """Return the prefix of a subsystem's replicated data or, without a name, the parent of all such prefixes."""
-        base = f"{self._shared}/core"
+        base = f"shared/{NAMESPACE_DATA}/{self.uuid}/core" if self.uuid else "shared/core"
         return f"{base}/{name}" if name else base
 
     def local(self, name: str) -> str:
         """Return the prefix of a subsystem's cluster-local data."""
-        return f"local/{name}" if self.is_root else f"{LOCAL_NAMESPACES}/{self.uuid}/{name}"
+        return f"{LOCAL_NAMESPACES}/{self.uuid}/{name}" if self.uuid else f"local/{name}"
 
     def mount(self, uuid: str) -> str:
         """Return the prefix of a replicated mount. `Mount.records` also handles local mounts."""
-        return f"{self._shared}/{MOUNT_DATA}/{uuid}"
+        base = f"shared/{NAMESPACE_DATA}/{self.uuid}" if self.uuid else "shared"
+        return f"{base}/{MOUNT_DATA}/{uuid}"
 
     @property
     def everything(self) -> tuple[str, ...]:
@@ -62,10 +63,6 @@ class Scope:
     def contains(self, other: Scope) -> bool:
         """Return whether `other` is this namespace or one of its descendants."""
         return other.path.startswith(self.path)
-
-    @property
-    def _shared(self) -> str:
-        return "shared" if self.is_root else f"shared/{NAMESPACE_DATA}/{self.uuid}"
 
     def __repr__(self) -> str:
         return f"<Scope {self.id}>"  # the path is tenant data
