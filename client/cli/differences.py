@@ -136,6 +136,12 @@ class Difference(enum.Enum):
         "rejects them. Only `holdfast` has shell completion",
         Scope.NOWHERE,
     )
+    SESSIONS = Behaviors(
+        "`ssh`, `monitor`",
+        "also logs in with one-time passwords, and `monitor` exits with 1 after an error",
+        "has only `-mode=ca`, which is the default, and `monitor` exits with 2. Neither prints its request",
+        Scope.NOWHERE,
+    )
     WORDING = Behaviors(
         "explanations",
         "has its own help, reports progress, and explains the results of `login`, `init` and `rekey`",

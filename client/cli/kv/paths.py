@@ -88,6 +88,8 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     if not is_vault and mount.strip("/") not in ("", mount_path):
         return guess
     name = whole.removeprefix(mount_path).strip("/")
+    if is_vault and mount.strip("/"):
+        name = _clean(path)  # Vault's command drops a folder in -mount
     if not name and not whole_mount:
         raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
     version = (response.get("options") or {}).get("version")

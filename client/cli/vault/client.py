@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple, Self
 from urllib.parse import parse_qs, quote, urlencode, urljoin, urlsplit
 
+from holdfast.client.cli.differences import VAULT_PROGRAM
 from holdfast.client.cli.errors import ReplacementOutput
 from holdfast.client.cli.vault.address import Address, parse_vault_address
 from holdfast.client.config import ClientConfig
@@ -24,7 +25,6 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.client.transport.proxies import find_route
 from holdfast.common import json_codec
-from holdfast.common.http import USER_AGENT, Connection, HttpError, UntrustedCertificate
 from holdfast.proto import errors
 
 if TYPE_CHECKING:
@@ -209,11 +209,11 @@ class VaultClient:
             self._tls = tls_context(self._config, verify=self._verifies)
         try:
             connection.sock = self._open_socket(address)
-        except OSError as problem:
-            reason = problem if isinstance(problem, HttpError) else problem.strerror
+        except (OSError, UnicodeError) as problem:
+            reason = getattr(problem, "strerror", None) or problem
             route = find_route(address.origin, self._config.proxy_url).describe()
             message = f"cannot connect to {address.socket_path or address.origin}: {reason}. {route}".rstrip()
-            raise (errors.Unavailable if isinstance(problem, UntrustedCertificate) else _Unreachable)(message) from None
+            raise (errors.Unavailable if isinstance(problem, ssl.SSLError) else _Unreachable)(message) from None
         connection.sock.settimeout(self._config.timeout_s)
         return connection
 
@@ -223,9 +223,19 @@ class VaultClient:
                 local.settimeout(self._config.timeout_s)
                 local.connect(address.socket_path)
                 return local.dup()
-        proxy = find_route(address.origin, self._config.proxy_url).proxy
+        route = find_route(address.origin, self._config.proxy_url)
         name = self._config.tls_server_name
-        with Connection(address.origin, tls=self._tls, server_name=name, proxy=proxy, tunnel=True) as connection:
+        if route.server is None:
+            url = urlsplit(address.origin)
+            host = url.hostname or ""
+            stream = socket.create_connection((host, url.port or 0), self._config.timeout_s)
+            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._tls is None:
+                return stream
+            return self._tls.wrap_socket(stream, server_hostname=name or host.rstrip("."))
+        from holdfast.common.http import Connection  # importing it would take a third of a command's time
+
+        with Connection(address.origin, tls=self._tls, server_name=name, proxy=route.proxy, tunnel=True) as connection:
             connection.connect(self._config.timeout_s)
             return connection.detach()
 
@@ -260,7 +270,7 @@ class VaultClient:
             "X-Vault-Wrap-TTL": f"{int(config.wrap_ttl_s)}s" if config.wrap_ttl_s else "",
             "X-Vault-MFA": config.mfa,
         }
-        headers = {"user-agent": USER_AGENT, "X-Vault-Request": "true", **dict(config.headers)}
+        headers = {"User-Agent": VAULT_PROGRAM, "X-Vault-Request": "true", **dict(config.headers)}
         return headers | {name: value for name, value in optional.items() if value}
 
 

@@ -84,12 +84,20 @@ def test_requests_have_the_meaning_of_vaults_api(vault: Command) -> None:
     vault("read identity/group/name/Admins", code=2)
     vault("secrets enable -path=default kv")
     assert "data/" not in vault("kv put default/a b=c").out
+    vault("kv put -mount=default/folder other b=c")
+    assert vault("kv list -format=json default").json == ["a", "other"]
 
 
 def test_field_data_selects_the_secret_of_a_versioned_read(vault: Command) -> None:
     vault("secrets enable -path=versioned kv-v2")
     vault("kv put versioned/a b=c")
     assert vault("read -field=data versioned/data/a").out == "map[b:c]"
+
+
+def test_certificate_is_verified_unless_that_is_disabled(vault: Command) -> None:
+    assert "certificate verify failed" in vault("secrets list", code=2, VAULT_CACERT="").err
+    assert "mismatch" in vault("secrets list -tls-server-name=other.invalid", code=2).err
+    vault("secrets list -tls-skip-verify", VAULT_CACERT="")
 
 
 def test_orphan_token_needs_sudo_as_in_vault(vault: Command, holdfast: Command) -> None:

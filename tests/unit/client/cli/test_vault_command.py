@@ -216,7 +216,7 @@ def test_request_imports_neither_grpc_nor_protobuf(server: Any, tmp_path: Path) 
         [tmp_path / "vault", "read", "-field=a", "kv/a"], env=environment, capture_output=True, check=True
     )
     assert ran.stdout == b"b"
-    assert not re.search(rb"\| +(grpc|google|yaml)\b", ran.stderr)
+    assert not re.search(rb"\| +(asyncio|grpc|google|urllib3|yaml)\b", ran.stderr)
 
 
 def test_code_follows_exactly_the_declared_differences() -> None:
