@@ -24,6 +24,9 @@ DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
 HTTPS_PORT = 443
 TOKEN_FILE_NAME = ".holdfast-token"  # noqa: S105  a file name
+CONTEXTS_DIRECTORY_NAME = ".holdfast-contexts"
+CONTEXT_VARIABLE = "HOLDFAST_CONTEXT"
+VARIABLE_PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 TOKEN_BYTES_MAX = 8192
 """The maximum size of a token or a token file, in bytes."""
 
@@ -31,7 +34,6 @@ _PLAIN = "http://"
 _HEADER_NAME = re.compile(
     r"(?!x-vault-|x-holdfast-|grpc-|content-|(?:te|connection|transfer-encoding)$|.*-bin$)[a-z0-9_.-]+", re.I | re.A
 )
-_PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 
 
 class PortChoice:
@@ -73,6 +75,8 @@ class ClientConfig:
     headers: further request headers as pairs of name and value, for a proxy or the audit log.
     ca_directory: the directory that `ca_data` was read from. Set by `from_environment`.
     ports: the choice between ports 8200 and 443, which derived copies share. Set by `from_environment`.
+    context, context_addresses: the name and the addresses of the context that the settings came from. Neither they nor
+        a derived copy can have any other address.
     """
 
     addresses: str | Sequence[str] = (DEFAULT_ADDRESS,)
@@ -93,12 +97,20 @@ class ClientConfig:
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False, kw_only=True)
     ca_directory: Path | None = field(default=None, repr=False, compare=False, kw_only=True)
     ports: PortChoice | None = field(default=None, repr=False, compare=False, kw_only=True)
+    context: str = field(default="", repr=False, kw_only=True)
+    context_addresses: tuple[str, ...] = field(default=(), repr=False, kw_only=True)
 
     def __post_init__(self) -> None:
         given = self.addresses.split(",") if isinstance(self.addresses, str) else list(self.addresses)
         parsed = tuple(dict.fromkeys(_normalize(address) for address in given if address.strip()))
         if not parsed:
             raise LocalError("no node address was given; set HOLDFAST_ADDR to host:port.", field="addresses")
+        if self.context and (foreign := [address for address in parsed if address not in self.context_addresses]):
+            raise LocalError(
+                f"{foreign[0]} is not an address of the context {self.context} ({', '.join(self.context_addresses)})."
+                " Use one of those, or no context.",
+                field="addresses",
+            )
         object.__setattr__(self, "addresses", parsed)
         if self.ports is not None and parsed != (self.ports.target,):
             object.__setattr__(self, "ports", None)
@@ -163,14 +175,52 @@ class ClientConfig:
 
         If neither has a token, the token file in `home` is read if it exists. Raises LocalError for an invalid value,
         or for a token file that other users can access.
+
+        HOLDFAST_CONTEXT names a context to use instead. The selection of `holdfast context use` has no effect.
         """
         env = os.environ if environment is None else environment
+        if env.get(CONTEXT_VARIABLE, "").strip() and (chosen := _read_context(None, env, home, overrides)):
+            return cls(**chosen)
         settings = read_settings(env, overrides)
         if overrides.get("addresses") is None and not _has_tls_pipe(settings):
             settings["ports"] = _find_port_choice(env)
         if not settings.get("token"):
             settings["token"] = read_token_file((home or Path.home()) / TOKEN_FILE_NAME)
         return cls(**settings)
+
+    @classmethod
+    def from_context(
+        cls,
+        name: str | None = None,
+        environment: Mapping[str, str] | None = None,
+        *,
+        home: Path | None = None,
+        **overrides: Any,
+    ) -> Self:
+        """Read the settings and the token of a context, by default the one that the CLI would use.
+
+        Only general settings, such as the timeout, come from `environment`. `overrides` that are not None take
+        precedence. Raises LocalError if no context applies, or for an address that is not the context's.
+        """
+        settings = _read_context(name, os.environ if environment is None else environment, home, overrides)
+        if settings is None:
+            raise LocalError(
+                "no context applies: none is selected, or an address overrides it. Pass a context's name.",
+                field="context",
+            )
+        return cls(**settings)
+
+
+def _read_context(
+    name: str | None, env: Mapping[str, str], home: Path | None, overrides: Mapping[str, Any]
+) -> dict[str, Any] | None:
+    """Return the arguments of `ClientConfig` for the context that applies, or None."""
+    from holdfast.client.contexts.selection import choose_context, context_settings
+    from holdfast.client.contexts.store import ContextStore
+
+    store = ContextStore(home or Path.home())
+    context = choose_context(store, env, name=name, addresses=overrides.get("addresses"), uses_selection=True)
+    return None if context is None else context_settings(context, env, overrides)
 
 
 def read_settings(env: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[str, Any]:
@@ -216,7 +266,9 @@ def read_settings(env: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[
 
 def lookup(environment: Mapping[str, str], name: str) -> str:
     """Return the first non-empty of `HOLDFAST_<name>`, `VAULT_<name>` and `BAO_<name>`, or an empty string."""
-    return next((value for prefix in _PREFIXES if (value := environment.get(f"{prefix}_{name}", "").strip())), "")
+    return next(
+        (value for prefix in VARIABLE_PREFIXES if (value := environment.get(f"{prefix}_{name}", "").strip())), ""
+    )
 
 
 def _has_tls_pipe(settings: Mapping[str, Any]) -> bool:

@@ -223,7 +223,7 @@ class Demo:
     def _show(self, *arguments: str) -> bool:
         """Print and run a `holdfast` command, and return whether it succeeded."""
         print(f"\n$ holdfast {shlex.join(arguments)}", flush=True)
-        environment = {**os.environ, **_exports(self.environment_file)}
+        environment = {**os.environ, "HOLDFAST_CONTEXT": "", **_exports(self.environment_file)}
         result = subprocess.run(  # noqa: S603
             [sys.executable, "-m", "holdfast.client.cli.main", *arguments], env=environment, check=False
         )

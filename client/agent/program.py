@@ -16,7 +16,7 @@ from concurrent.futures import Future
 
 from holdfast.client.agent import background
 from holdfast.client.agent.settings import Program, TemplateSettings
-from holdfast.client.config import ClientConfig
+from holdfast.client.config import CONTEXT_VARIABLE, ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import programs, signals
 
@@ -197,6 +197,8 @@ def run_template_command(one: TemplateSettings, environment: Mapping[str, str] |
 
 def connection_variables(config: ClientConfig, *, ca_directory: str, skip_verify: bool) -> dict[str, str]:
     """Return the variables with which a template's command reaches the agent's cluster. They include no token."""
+    if config.context:  # an address would be combined with a token variable that the agent itself ignores
+        return {CONTEXT_VARIABLE: config.context}
     variables = {
         "VAULT_ADDR": config.url(config.locate(config.targets[0])),
         "VAULT_CACERT": config.ca_file,

@@ -191,6 +191,8 @@ def _client_config(app: App, settings: AgentSettings, ignored: Collection[str] =
 
 def _client_config_like_vault(app: App, settings: AgentSettings) -> ClientConfig:
     """Return the connection settings of Vault Agent: variables override the block, and a URL has its scheme's port."""
+    if app.context is not None:
+        return _client_config(app, settings)
     overridden = [name for name, variables in _VARIABLES.items() if any(lookup(app.variables, v) for v in variables)]
     config = _client_config(app, settings, overridden)
     written = app.settings.get("addresses") or lookup(app.variables, "ADDR") or settings.client.get("addresses", "")

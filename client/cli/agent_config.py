@@ -16,23 +16,27 @@ from holdfast.client.local_errors import LocalError
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
-_CONFIG = """\
+_LOGIN = """\
 auto_auth {{
   method "token_file" {{
     config = {{ token_file_path = {token_file} }}
   }}
 }}
 
-template_config {{
-  static_secret_render_interval = "5m"
-  exit_on_retry_failure         = true
-}}
-
+"""
+_ADDRESS = """\
 vault {{
   address = {address}
 }}
 
-{templates}exec {{
+"""
+_CONFIG = """\
+{login}template_config {{
+  static_secret_render_interval = "5m"
+  exit_on_retry_failure         = true
+}}
+
+{address}{templates}exec {{
   command                   = {command}
   restart_on_secret_changes = "always"
   restart_stop_signal       = "SIGTERM"
@@ -68,8 +72,8 @@ def generate_config(app: App, /, *, file: Path, paths: tuple[str, ...], command:
         templates = "".join(template for path in paths for template in _templates(client, path.strip("/")))
     config = app.config()
     text = _CONFIG.format(
-        token_file=_quoted(str(app.token_file)),
-        address=_quoted(",".join(map(config.url, config.targets))),
+        login="" if config.context else _LOGIN.format(token_file=_quoted(str(app.token_file))),
+        address="" if config.context else _ADDRESS.format(address=_quoted(",".join(map(config.url, config.targets)))),
         templates=templates,
         command=_quoted(command.split()),
     )
@@ -77,7 +81,10 @@ def generate_config(app: App, /, *, file: Path, paths: tuple[str, ...], command:
         file.write_text(text, encoding="utf-8")
     except OSError as error:
         raise LocalError(f"cannot write {file}: {error.strerror}.", field="file") from None
-    app.print_message(f"Wrote {file}. Replace its token_file method before you use it in production.")
+    if config.context:
+        app.print_message(f"Wrote {file}. Run it with `holdfast agent -context={config.context} -config={file}`.")
+    else:
+        app.print_message(f"Wrote {file}. Replace its token_file method before you use it in production.")
 
 
 def _templates(client: Client, path: str) -> Iterator[str]:

@@ -82,6 +82,9 @@ class ApiRequest:
         if self.is_upload:
             raise LocalError("this command uploads a file, so it does not support -output-curl-string.")
         print_token = f"$({program} print token)"
+        if config.context:  # with the address, because the context may have changed when the command runs
+            address = shlex.quote(config.url(config.targets[0]))
+            print_token = f"$({program} print token -context={config.context} -address={address})"
         words = ["curl"]
         if self.operation != "read":
             words += ["-X", _VERBS[self.operation]]

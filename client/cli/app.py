@@ -9,7 +9,7 @@ import importlib
 import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -21,16 +21,31 @@ from click.shell_completion import CompletionItem
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, named_values, parse_data
 from holdfast.client.cli.differences import VAULT_COMMANDS, Difference, Scope
-from holdfast.client.cli.errors import Declined, ReplacementOutput, RequestDenied, format_as_vault, format_for_stderr
+from holdfast.client.cli.errors import (
+    LOG_IN_STEP,
+    Declined,
+    ReplacementOutput,
+    RequestDenied,
+    format_as_vault,
+    format_for_stderr,
+)
 from holdfast.client.cli.output import Format, raw, to_json, to_yaml
 from holdfast.client.cli.text import decode_document, decoded, input_line
-from holdfast.client.config import TOKEN_FILE_NAME, ClientConfig, lookup, read_ca_directory
+from holdfast.client.config import (
+    CONTEXT_VARIABLE,
+    CONTEXTS_DIRECTORY_NAME,
+    TOKEN_FILE_NAME,
+    ClientConfig,
+    lookup,
+    read_ca_directory,
+)
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.cli.vault.client import VaultClient
+    from holdfast.client.contexts.model import Context
     from holdfast.client.sync import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -42,9 +57,12 @@ CLI_RETRIES = 4
 
 _CLI_ONLY_SETTINGS = frozenset(
     {"format", "non_interactive", "output_curl", "output_policy", "tls_skip_verify"}
-    | {"agent_address", "disable_redirects", "policy_override"}
+    | {"agent_address", "disable_redirects", "policy_override", "context"}
 )
 """Global flags that are not part of the client configuration."""
+
+_SERVICES = ("agent", "proxy")
+"""Commands that run unattended, so that `holdfast context use` must not move them to another cluster."""
 
 
 @dataclass
@@ -78,6 +96,29 @@ class App:
         if not self.follows(Difference.VARIABLES):
             return self.environment
         return {name: value for name, value in self.environment.items() if name.startswith("VAULT_")}
+
+    @cached_property
+    def context(self) -> Context | None:
+        """The context that applies. It is read once, so that a confirmation and its request have the same cluster."""
+        name = self.settings.get("context")
+        is_named = name is not None or self.environment.get(CONTEXT_VARIABLE, "").strip()
+        if self.vault_name or not (is_named or os.path.isdir(self.home / CONTEXTS_DIRECTORY_NAME)):
+            return None
+        from holdfast.client.contexts.selection import choose_context
+        from holdfast.client.contexts.store import ContextStore
+
+        return choose_context(
+            ContextStore(self.home),
+            self.environment,
+            name=name,
+            addresses=self.settings.get("addresses"),
+            uses_selection=self.command not in _SERVICES,
+        )
+
+    @property
+    def context_label(self) -> str:
+        """The start of a confirmation prompt, which names the context if one applies."""
+        return "" if self.context is None else f"Context {self.context.name}: "
 
     @cached_property
     def stored_token(self) -> str:
@@ -209,7 +250,8 @@ class App:
         """Return whether the flag, the environment or `default` disables TLS verification."""
         skip = self.settings.get("tls_skip_verify")
         if skip is None:
-            skip = default or lookup(self.variables, "SKIP_VERIFY").lower() in ("1", "t", "true")
+            variable = "" if self.context else lookup(self.variables, "SKIP_VERIFY")
+            skip = default or variable.lower() in ("1", "t", "true")
         return bool(skip)
 
     def config(self, **overrides: Any) -> ClientConfig:
@@ -233,7 +275,15 @@ class App:
             return build_config(self, flags, overrides)
         if not lookup(self.variables, "MAX_RETRIES"):
             flags["max_retries"] = CLI_RETRIES
-        return ClientConfig.from_environment(self.environment, home=self.home, **(flags | overrides))
+        if self.context is not None:
+            from holdfast.client.contexts.selection import context_settings
+
+            return ClientConfig(**context_settings(self.context, self.environment, flags | overrides))
+        return self.config_without_context(**(flags | overrides))
+
+    def config_without_context(self, **overrides: Any) -> ClientConfig:
+        """Return the configuration from `overrides`, the variables and the token file."""
+        return ClientConfig.from_environment({**self.environment, CONTEXT_VARIABLE: ""}, home=self.home, **overrides)
 
     def show(self, value: object, text: Callable[[], str]) -> None:
         """Print `value` in the selected format. `text` renders the table format."""
@@ -270,6 +320,10 @@ class App:
         """Print an error to standard error."""
         is_vault = self.follows(Difference.ERRORS)
         text = format_as_vault(error) if is_vault else format_for_stderr(error, self.error_format)
+        with suppress(LocalError):
+            if not isinstance(error, LocalError) and self.context is not None:
+                text = text.replace(LOG_IN_STEP, f"run `holdfast login -context={self.context.name}`")
+                text += "" if self.error_format is Format.JSON else f"\nContext: {self.context.name}"
         has_stored_names = is_vault and not isinstance(error, LocalError)
         click.echo(text if has_stored_names else self.reword(text), err=True)
 
@@ -345,7 +399,7 @@ class App:
         """
         if yes or self.shows_requests or not self.interactive or self.follows(Difference.PROMPTS):
             return
-        click.echo(f"{question} Type yes to continue: ", nl=False, err=True)
+        click.echo(f"{self.context_label}{question} Type yes to continue: ", nl=False, err=True)
         if sys.stdin.readline().strip().lower() != "yes":
             raise Declined("Nothing was done.")
 
@@ -404,7 +458,16 @@ def _global(flag: str, name: str, text: str, *, also: tuple[str, ...] = (), **kw
     return click.Option([flag, *also, name], callback=_store_global_flag, expose_value=False, help=text, **kwargs)
 
 
+_CONTEXT_OPTION = _global(
+    "--context",
+    "context",
+    "Context to use; see `holdfast context`.",
+    metavar="NAME",
+    shell_complete=completers.contexts,
+)
+
 GLOBAL_OPTIONS: tuple[click.Option, ...] = (
+    _CONTEXT_OPTION,
     _global("--address", "addresses", "Node address as host:port, or a comma-separated list.", metavar="ADDRESS"),
     _global("--ca-cert", "ca_file", "The cluster's CA certificate (PEM).", type=click.Path(), metavar="FILE"),
     _global("--ca-path", "ca_directory", "Directory of CA certificates (PEM).", type=click.Path(), metavar="DIRECTORY"),
@@ -475,6 +538,8 @@ class _Common(click.Command):
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         own = super().get_params(ctx)
         taken = {name for option in own for name in option.opts}  # a command's own flag overrides a global one
+        if (app := ctx.find_object(App)) is not None and app.vault_name:
+            taken.update(_CONTEXT_OPTION.opts)
         common: list[click.Parameter] = [option for option in GLOBAL_OPTIONS if not taken.intersection(option.opts)]
         return [*own[:-1], *common, *own[-1:]] if own else common
 

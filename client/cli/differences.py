@@ -57,9 +57,9 @@ class Difference(enum.Enum):
     )
     COMMANDS = Behaviors(
         "commands",
-        "has no `migrate` and no `completion`, and exits with 127 for an unknown command."
+        "has no `migrate`, no `completion` and no contexts, and exits with 127 for an unknown command."
         f" `version` prints `Vault v{VAULT_VERSION}` and the build",
-        "has both, exits with 1, and prints Holdfast's version",
+        "has them, exits with 1, and prints Holdfast's version",
         Scope.ALL_COMMANDS,
     )
     SWITCHES = Behaviors(

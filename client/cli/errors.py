@@ -16,8 +16,10 @@ from holdfast.proto.errors import DENIED_BY_POLICIES, LOGIN_METHOD, HoldfastErro
 EXIT_LOCAL = 1
 EXIT_REMOTE = 2
 
+LOG_IN_STEP = "run `holdfast login`, or set HOLDFAST_TOKEN to a valid token"
+
 _NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
-    (errors.Unauthenticated, "run `holdfast login`, or set HOLDFAST_TOKEN to a valid token"),
+    (errors.Unauthenticated, LOG_IN_STEP),
     (errors.Uninitialized, "run `holdfast operator init` once, then `holdfast operator unseal` on each node"),
     (errors.Sealed, "run `holdfast operator unseal` on this node, or select another node with -address"),
     (

@@ -29,6 +29,7 @@ COMMANDS = {
     "auth": f"{_HERE}.auth:auth",
     "azure-vault": f"{_HERE}.azure_vault.commands:azure_vault",
     "completion": f"{_HERE}.completion.commands:completion",
+    "context": f"{_HERE}.context:context",
     "delete": f"{_HERE}.logical:delete",
     "events": f"{_HERE}.events:events",
     "kv": f"{_HERE}.kv.commands:kv",

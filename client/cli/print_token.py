@@ -25,12 +25,25 @@ def token(app: App) -> None:
     """Print the token that the CLI would use.
 
     It comes from -token, HOLDFAST_TOKEN, VAULT_TOKEN or the token file. Does not contact a server.
+    A context's token is printed only with -context, because scripts send the output to an address of their own.
 
     \b
     Example:
       HOLDFAST_TOKEN=$(holdfast print token) ./deploy
     """
-    current = app.config().token
+    if _has_unnamed_context(app):
+        app.caution("a context's token is printed only with -context=NAME.")
+        current = app.config_without_context(token=app.settings.get("token")).token
+    else:
+        current = app.config().token
     if not current and not app.follows(Difference.NOTHING_TO_DO):
         raise LocalError("no token is set. Run `holdfast login`, or set HOLDFAST_TOKEN.", field="token")
     click.echo(current)
+
+
+def _has_unnamed_context(app: App) -> bool:
+    """Return whether the variable or the selection names the context, even one that cannot be used."""
+    try:
+        return "context" not in app.settings and app.context is not None
+    except LocalError:
+        return True

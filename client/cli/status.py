@@ -71,9 +71,10 @@ def status(app: App, *, ready: bool) -> None:
         seal_status = replace(seal_status, differing_settings=service.differing_settings)
     leader = _read_leader(app, seal_status)
     facts = status_facts(seal_status) | _service_facts(service) | leader
-    app.show(
-        facts, lambda: status_text(seal_status, _leader_rows(seal_status, leader) | _service_rows(seal_status, service))
-    )
+    rows = _leader_rows(seal_status, leader) | _service_rows(seal_status, service)
+    if app.context is not None:
+        facts["context"] = rows["Context"] = app.context.name
+    app.show(facts, lambda: status_text(seal_status, rows))
     if seal_status.sealed or (ready and (seal_status.ready is False or not seal_status.leader_id)):
         context.exit(EXIT_SEALED)
 

@@ -251,6 +251,10 @@ def revoke(
     with app.client() as client:
         if itself:
             client.logical.write("auth/token/revoke-self", {})
+            if app.context is not None and client.token == app.context.token:
+                from holdfast.client.contexts.store import ContextStore
+
+                ContextStore(app.home).remove_token(app.context.name)
         elif accessor:
             client.logical.write("auth/token/revoke-accessor", {"accessor": accessor})
         else:

@@ -11,7 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from holdfast.client import AsyncClient, Client
+from holdfast.client import AsyncClient, Client, ClientConfig
 
 NAME = "platform-check"
 SECRET = f"secret/{NAME}"
@@ -71,6 +71,14 @@ def check_snapshot(home: Path) -> None:
     assert [path.name for path in home.glob("*backup*")] == ["backup.snap"]
 
 
+def check_context(home: Path) -> None:
+    flags = [f"-address={os.environ['HOLDFAST_ADDR']}", f"-ca-cert={os.environ.get('HOLDFAST_CACERT', '')}"]
+    holdfast("context", "set", "aux", *flags)  # Windows reserves this file name
+    holdfast("login", "-context=aux", "-no-print", "-", stdin=(home / ".holdfast-token").read_text())
+    with Client(ClientConfig.from_context("aux")) as client:
+        assert client.kv.get(NAME).data
+
+
 def check_windows_programs(home: Path) -> None:
     (home / "tool.cmd").write_text("@echo %VALUE%\n")
     os.environ["PATH"] += f"{os.pathsep}{home}"
@@ -80,7 +88,7 @@ def check_windows_programs(home: Path) -> None:
 
 
 def main() -> None:
-    checks = [check_login, check_values_are_exact, check_sdk, check_run, check_restart, check_snapshot]
+    checks = [check_login, check_values_are_exact, check_sdk, check_run, check_restart, check_snapshot, check_context]
     if sys.platform == "win32":
         checks.append(check_windows_programs)
     with tempfile.TemporaryDirectory() as home:

@@ -175,6 +175,13 @@ def data(context: click.Context, parameter: click.Parameter, incomplete: str) ->
     return _completer(_parameters)(context, parameter, incomplete) if context.command.name == "write" else []
 
 
+def contexts(context: click.Context, parameter: click.Parameter, incomplete: str) -> Items:  # noqa: ARG001
+    """Complete the name of a context. No cluster is contacted."""
+    from holdfast.client.contexts.store import ContextStore
+
+    return [CompletionItem(name) for name in ContextStore(context.obj.home).names() if name.startswith(incomplete)]
+
+
 kv_paths = _completer(_kv_paths)
 any_path = _completer(_any_path)
 mounts = _guarded_completer(lambda client, _: _mounts(client, "secret"))

@@ -75,7 +75,7 @@ def login(
     """Log in and store the token for later commands.
 
     Pass credentials as NAME=VALUE, or omit them to be prompted; secrets are not echoed. The token is stored in
-    ~/.holdfast-token, which only you can read.
+    ~/.holdfast-token, which only you can read. With a context, it is stored in the context.
 
     \b
     Examples:
@@ -132,9 +132,9 @@ def log_in(
         click.echo(token, nl=sys.stdout.isatty())
         return
     if not no_store:
-        write_token_file(app.token_file, token)
+        _store_token(app, token)
         _warn_of_environment(app)
-    storage_note = "The token was not stored." if no_store else f"The token is stored in {_display_token_path(app)}."
+    storage_note = "The token was not stored." if no_store else f"The token is stored in {_describe_token_store(app)}."
     if not no_print:
         show_auth(app, response, field, heading=f"Logged in. {storage_note}\n\n")
 
@@ -296,9 +296,11 @@ def _check_token(app: App, arguments: tuple[str, ...], *, no_store: bool, no_pri
         return
     facts = {key: value for key, value in token_data.items() if key not in _HIDDEN_FIELDS}
     if not no_store:
-        write_token_file(app.token_file, token)
+        _store_token(app, token)
     storage_note = (
-        "The token is valid and was not stored." if no_store else f"The token is stored in {_display_token_path(app)}."
+        "The token is valid and was not stored."
+        if no_store
+        else f"The token is stored in {_describe_token_store(app)}."
     )
     if not no_print:
         auth = {"client_token": token, **{name: facts[source] for name, source in _AUTH.items() if source in facts}}
@@ -311,7 +313,7 @@ def _check_token(app: App, arguments: tuple[str, ...], *, no_store: bool, no_pri
 
 
 def _warn_of_environment(app: App) -> None:
-    if lookup(app.variables, "TOKEN"):
+    if app.context is None and lookup(app.variables, "TOKEN"):
         names = "VAULT_TOKEN" if app.follows(Difference.VARIABLES) else "HOLDFAST_TOKEN or VAULT_TOKEN"
         app.caution(f"{names} is set and overrides the stored token. Unset it to use the new token.")
 
@@ -332,7 +334,18 @@ def _token(app: App, arguments: tuple[str, ...]) -> str:
     return checked_token(text)
 
 
-def _display_token_path(app: App) -> str:
+def _store_token(app: App, token: str) -> None:
+    if app.context is None:
+        write_token_file(app.token_file, token)
+        return
+    from holdfast.client.contexts.store import ContextStore
+
+    ContextStore(app.home).save_token(app.context, token)
+
+
+def _describe_token_store(app: App) -> str:
+    if app.context is not None:
+        return f"the context {app.context.name}"
     home = str(app.home)
     path = str(app.token_file)
     return f"~{os.sep}{Path(path).relative_to(home)}" if path.startswith(home) else path

@@ -150,7 +150,7 @@ def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy:
             if force and not (drill or target.drill) and target.cluster_id != info.metadata.cluster_id:
                 click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
             if app.interactive and not yes:
-                _confirm(target.cluster_name, info, force=force)
+                _confirm(app, target.cluster_name, info, force=force)
         done = client.snapshots.restore(
             file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, progress=meter.show
         )
@@ -162,7 +162,7 @@ snapshot.add_command(repair)
 snapshot.add_command(safety_copy)
 
 
-def _confirm(cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
+def _confirm(app: App, cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
     question = (
         f"The entire state of the cluster {cluster_name} will be replaced by the snapshot of"
         f" {info.metadata.cluster_name} taken at {info.metadata.created}. All writes since then are lost, and"
@@ -170,7 +170,7 @@ def _confirm(cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
     )
     if force:
         question += " If the snapshot has different keys, every node is sealed and needs the snapshot's unseal keys."
-    click.echo(f"{question}\nType the name of the cluster to continue: ", nl=False, err=True)
+    click.echo(f"{app.context_label}{question}\nType the name of the cluster to continue: ", nl=False, err=True)
     if sys.stdin.readline().strip() != cluster_name:
         raise Declined("Nothing was done.")
 

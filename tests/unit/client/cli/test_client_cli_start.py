@@ -33,6 +33,7 @@ def test_a_command_imports_the_modules_of_no_other_command() -> None:
     assert not modules & {
         "yaml",
         "holdfast.client.aio",
+        "holdfast.client.contexts",
         "holdfast.client.snapshots",
         "holdfast.client.operator_results",
     }
