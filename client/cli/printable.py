@@ -19,6 +19,8 @@ _LOCAL = (
     "context show",
     "context use",
     "events subscribe",
+    "kv export",
+    "kv import",
     "migrate aws",
     "migrate azure",
     "migrate preflight",
@@ -44,6 +46,9 @@ _LOCAL = (
 """Commands that work on this machine or with another system, or that send many requests."""
 
 _LOCAL_WITH_FLAG = {
+    "kv delete": "--recursive",
+    "kv destroy": "--recursive",
+    "kv undelete": "--recursive",
     "operator diagnose": "--config",
     "operator raft join": "--join-token",
     "operator unseal-keys": "--snapshot",

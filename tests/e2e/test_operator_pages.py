@@ -12,7 +12,7 @@ from support.processes.running import running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = (
-    "kv", "kv-search-and-move", "kv-restore", "tokens", "policies",
+    "kv", "kv-search-and-move", "kv-restore", "kv-folders", "tokens", "policies",
     "audit", "namespaces", "quotas", "network-rules", "members", "keys", "backup", "restore",  # restore follows backup
 )  # fmt: skip
 BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)

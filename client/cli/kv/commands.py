@@ -13,7 +13,9 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.errors import reading
+from holdfast.client.cli.kv.folders.options import is_recursive, permanent_option, recursive_option, since_option
 from holdfast.client.cli.kv.metadata import metadata
+from holdfast.client.cli.kv.pages import preview_option
 from holdfast.client.cli.kv.paths import (
     SecretLocation,
     connect,
@@ -56,6 +58,8 @@ kv.add_later(
         "copy": "holdfast.client.cli.kv.transfer:copy",
         "move": "holdfast.client.cli.kv.transfer:move",
         "restore": "holdfast.client.cli.kv.restore:restore",
+        "export": "holdfast.client.cli.kv.folders.export:export",
+        "import": "holdfast.client.cli.kv.folders.importing:import_",
     }
 )
 
@@ -98,13 +102,21 @@ _path = click.argument("path", shell_complete=completers.kv_paths)
 @kv.command(context_settings=SETTINGS)
 @_path
 @click.argument("data", nargs=-1, shell_complete=completers.data)
+@click.option("--binary", metavar="FILE", help="Store this file unchanged as the whole secret; - is standard input.")
 @_input_format
 @_cas
 @mount_option
 @field_option
 @pass_app
 def put(
-    app: App, path: str, data: tuple[str, ...], input_format: str | None, cas: int | None, mount: str, field: str
+    app: App,
+    path: str,
+    data: tuple[str, ...],
+    input_format: str | None,
+    cas: int | None,
+    mount: str,
+    field: str,
+    binary: str | None = None,
 ) -> None:
     """Write a new version of a secret.
 
@@ -120,9 +132,16 @@ def put(
       holdfast kv put secret/myapp/env @.env
     """
     mount_and_path(mount, path)
-    if not data:
+    if binary is not None:
+        from holdfast.client.cli.kv.binary import read_binary
+
+        if data or input_format:
+            raise LocalError("-binary supplies the whole secret. Omit the other data.", field="binary")
+        fields = read_binary(binary)
+    elif data:
+        fields = app.data(data, input_format).fields
+    else:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
-    fields = app.data(data, input_format).fields
     with connect(app, mount, path, versioned=cas is not None) as (client, location):
         if app.follows(Difference.OUTPUT):
             from holdfast.client.cli.vault import kv as vault_kv
@@ -196,10 +215,12 @@ def patch(
     help="Version to read.  [default: 0, the current version]",
 )
 @click.option("--export", type=click.Choice(FORMATS), help="Print only the data, as a file that `kv put` reads.")
+@click.option("--binary", metavar="FILE", help="Write a binary secret to this file (mode 0600); - is standard output.")
+@click.option("--force", is_flag=True, help="With -binary, replace FILE if it exists.")
 @mount_option
 @field_option
 @pass_app
-def get(app: App, path: str, version: int, export: str | None, mount: str, field: str) -> None:
+def get(app: App, path: str, version: int, export: str | None, mount: str, field: str, **flags: Any) -> None:
     """Read a secret.
 
     \b
@@ -209,6 +230,13 @@ def get(app: App, path: str, version: int, export: str | None, mount: str, field
       PGPASSWORD=$(holdfast kv get -field=password secret/myapp/db) psql
       holdfast kv get -export=env secret/myapp/env > .env
     """
+    if flags["binary"] is not None:
+        from holdfast.client.cli.kv.binary import save_binary
+
+        if export or field:
+            raise LocalError("-binary writes the whole secret. Omit -export and -field.", field="binary")
+        save_binary(app, mount, path, version=version, name=flags["binary"], force=flags["force"])
+        return
     if export and field:
         raise LocalError("-export prints the whole secret. Omit either -export or -field.", field="export")
     with connect(app, mount, path, versioned=bool(version)) as (client, location), reading(location.api_path("data")):
@@ -303,8 +331,12 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
 @_versions
 @mount_option
 @click.option("--field", expose_value=False, hidden=True, help="No effect, as in Vault.")
+@recursive_option
+@preview_option
+@permanent_option
+@yes_option
 @pass_app
-def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> None:
+def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Soft-delete versions of a secret.
 
     The default is the current version. `kv undelete -versions=N` restores deleted versions. On a KV version 1 mount,
@@ -314,7 +346,13 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> 
     Examples:
       holdfast kv delete secret/myapp/db
       holdfast kv delete -versions=1,2 secret/myapp/db
+      holdfast kv delete -recursive secret/myapp
     """
+    if is_recursive(app, versions, flags):
+        from holdfast.client.cli.kv.folders.deletion import delete_folder
+
+        delete_folder(app, mount, path, flags)
+        return
     chosen = _merge_versions(versions)
     with connect(app, mount, path, versioned=bool(chosen)) as (client, location):
         if app.follows(Difference.OUTPUT):
@@ -337,14 +375,24 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> 
 @_path
 @_versions
 @mount_option
+@recursive_option
+@since_option
+@preview_option
+@yes_option
 @pass_app
-def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> None:
+def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Restore soft-deleted versions of a secret.
 
     \b
-    Example:
+    Examples:
       holdfast kv undelete -versions=3 secret/myapp/db
+      holdfast kv undelete -recursive -since="1h ago" secret/myapp
     """
+    if is_recursive(app, versions, flags):
+        from holdfast.client.cli.kv.folders.deletion import undelete_folder
+
+        undelete_folder(app, mount, path, flags)
+        return
     chosen = _require_versions(versions)
     with connect(app, mount, path, versioned=True) as (client, location):
         if app.follows(Difference.OUTPUT):
@@ -361,18 +409,27 @@ def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -
 @_path
 @_versions
 @mount_option
+@recursive_option
+@preview_option
+@permanent_option
 @yes_option
 @pass_app
-def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, yes: bool) -> None:  # noqa: FBT001
+def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Permanently destroy versions of a secret.
 
     \b
-    Example:
+    Examples:
       holdfast kv destroy -versions=1,2 secret/myapp/db
+      holdfast kv destroy -recursive -preview secret/myapp
     """
+    if is_recursive(app, versions, flags):
+        from holdfast.client.cli.kv.folders.deletion import destroy_folder
+
+        destroy_folder(app, mount, path, flags)
+        return
     mount_and_path(mount, path)
     chosen = _require_versions(versions)
-    app.confirm(f"This permanently destroys {_format_versions(chosen)}.", yes=yes)
+    app.confirm(f"This permanently destroys {_format_versions(chosen)}.", yes=flags["yes"])
     with connect(app, mount, path, versioned=True) as (client, location):
         if app.follows(Difference.OUTPUT):
             from holdfast.client.cli.vault import kv as vault_kv

@@ -1,0 +1,179 @@
+"""`kv delete`, `kv undelete` and `kv destroy` with -recursive: each previews, and then applies what it showed."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from holdfast.client.cli.app import App
+from holdfast.client.cli.kv.folders.folder import BATCH_SIZE, Folder, open_folder, process
+from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting
+from holdfast.client.cli.kv.pages import count_secrets
+from holdfast.client.cli.kv.paths import SecretLocation
+from holdfast.client.cli.output import timestamp
+from holdfast.client.cli.times import parse_time
+from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied
+
+_Details = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class _Action:
+    """What a command does to each secret."""
+
+    verb: str
+    past: str
+    skipped: str
+    select: Callable[[_Details], list[_Details]] | None
+    """Picks the versions from a secret's metadata. None on version 1."""
+    apply: Callable[[SecretLocation, list[int]], object]
+    is_permanent: bool = False
+
+
+def delete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
+    """Soft-delete the current version of each secret or, on version 1, delete each secret permanently."""
+    with open_folder(app, mount, path) as folder:
+        client = folder.client
+
+        def soft_delete(location: SecretLocation, versions: list[int]) -> None:
+            try:
+                client.kv.delete(location.name, versions, mount=location.mount)
+            except PermissionDenied:  # a policy may grant only the deletion of the current version
+                client.kv.delete(location.name, mount=location.mount)
+
+        def delete(location: SecretLocation, _versions: list[int]) -> None:
+            client.logical.delete(location.path)
+
+        if folder.location.versioned:
+            action = _Action("delete", "Deleted", "already deleted", _select_readable, soft_delete)
+        else:
+            action = _Action("delete", "Permanently deleted", "", None, delete, is_permanent=True)
+        report = _run(app, folder, action, flags)
+        since = _find_first_deletion(folder, report) if folder.location.versioned else None
+    report.show(preview=flags["preview"], since=since)
+    if since:
+        app.print_message(f"To undo this, run `holdfast kv undelete -recursive -since={since}` on the same folder.")
+    report.require_complete()
+
+
+def undelete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
+    """Undelete the current versions that were deleted since a time."""
+    if not flags["since"]:
+        raise LocalError('specify since when to undelete, such as -since="1h ago".', field="since")
+    since = parse_time(flags["since"], datetime.now(UTC), field="-since")
+
+    def select(details: _Details) -> list[_Details]:
+        if details["deleted_time"] and datetime.fromisoformat(details["deleted_time"]) >= since:
+            raise FailedPrecondition("the whole secret is in its recovery window: write to recover/PATH to restore it")
+        return [
+            version
+            for version in _select_current(details)
+            if not (details["deleted_time"] or version["has_value"] or version["destroyed"])
+            and datetime.fromisoformat(version["deletion_time"]) >= since
+        ]
+
+    with open_folder(app, mount, path) as folder:
+        _require_versioning(folder)
+
+        def undelete(location: SecretLocation, versions: list[int]) -> None:
+            folder.client.kv.undelete(location.name, versions, mount=location.mount)
+
+        report = _run(app, folder, _Action("undelete", "Undeleted", "left as they are", select, undelete), flags)
+    report.show(preview=flags["preview"], since=timestamp(since))
+    report.require_complete()
+
+
+def destroy_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
+    """Destroy all versions of each secret."""
+    with open_folder(app, mount, path) as folder:
+        _require_versioning(folder)
+
+        def destroy(location: SecretLocation, versions: list[int]) -> None:
+            folder.client.kv.destroy(location.name, versions, mount=location.mount)
+
+        action = _Action("destroy", "Destroyed", "already destroyed", _select_stored, destroy, is_permanent=True)
+        report = _run(app, folder, action, flags)
+    report.show(preview=flags["preview"])
+    report.require_complete()
+
+
+def _require_versioning(folder: Folder) -> None:
+    if not folder.location.versioned:
+        raise LocalError(
+            f"{folder.location.mount}/ has no versions to undelete or destroy. See `holdfast kv delete` and"
+            " `holdfast kv restore`.",
+            field="path",
+        )
+
+
+def _select_current(details: _Details) -> list[_Details]:
+    return [version for version in details["versions"] if version["version"] == details["current_version"]]
+
+
+def _select_readable(details: _Details) -> list[_Details]:
+    return [version for version in _select_current(details) if version["has_value"]]
+
+
+def _select_stored(details: _Details) -> list[_Details]:
+    return [version for version in details["versions"] if not version["destroyed"]]
+
+
+def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) -> Report:
+    """Preview an action and, unless only that was requested, have it confirmed and apply it."""
+
+    def plan(name: str) -> tuple[str, str, Result]:
+        """Return the name, the ID, which a recreated secret does not keep, and the planned result."""
+        with attempting(Result(folder.locate(name).path, action.verb)) as result:
+            if action.select is not None:
+                details = folder.read_details(name)
+                _describe_versions(result, action.select(details))
+                return name, details["id"], result
+        return name, "", result
+
+    def apply(planned: tuple[str, str, Result]) -> None:
+        name, _, result = planned
+        with attempting(result):
+            if (again := plan(name)) != planned:
+                result.fail(again[2].error or CHANGED)
+                return
+            action.apply(folder.locate(name), result.facts.get("versions", []))
+            result.status = Status.DONE
+
+    names, failures = folder.walk()
+    plans = list(process(plan, names, "Checked", len(names)))
+    report = Report(app, action.verb, action.past, action.skipped, failures + [result for _, _, result in plans])
+    changes = [planned for planned in plans if planned[2].status is Status.PLANNED]
+    if changes and not flags["preview"]:
+        loss = f"This permanently {action.verb}s {count_secrets(len(changes))} below {folder.location.path}/."
+        has_flag = bool(flags.get("permanent"))
+        report.confirm(yes=flags["yes"], loss=loss if action.is_permanent else "", flag="-permanent", has_flag=has_flag)
+        with report.applying():
+            for _ in process(apply, changes, action.past, len(changes)):
+                pass
+    return report
+
+
+def _describe_versions(result: Result, versions: list[_Details]) -> None:
+    numbers = [version["version"] for version in versions]
+    result.facts["versions"] = numbers
+    result.description = f"version{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers))}"
+    if not numbers:
+        result.status = Status.SKIPPED
+    elif result.action == "undelete":
+        result.facts["deletion_time"] = versions[0]["deletion_time"]
+        result.description += f", deleted at {versions[0]['deletion_time']}"
+
+
+def _find_first_deletion(folder: Folder, report: Report) -> str | None:
+    """Return when the command deleted its first secret, by the cluster's clock."""
+    times: list[datetime] = []
+    with contextlib.suppress(HoldfastError):
+        for result in report.having(Status.DONE)[:BATCH_SIZE]:
+            details = folder.read_details(result.path.removeprefix(f"{folder.location.path}/"))
+            deleted = [version for version in _select_current(details) if not version["has_value"]]
+            times += [datetime.fromisoformat(when) for version in deleted if (when := version["deletion_time"])]
+    return timestamp(min(times, default=None))

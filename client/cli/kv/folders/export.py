@@ -1,0 +1,88 @@
+"""`holdfast kv export`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.data_files import format_of
+from holdfast.client.cli.data_files.folder_document import Entry, format_document
+from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
+from holdfast.client.cli.kv.folders.report import Report, Result, Status, attempting
+from holdfast.client.cli.kv.output_file import create_output
+from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
+from holdfast.client.cli.output import Format
+from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import FailedPrecondition
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", shell_complete=completers.kv_paths)
+@click.argument("file", type=click.Path(allow_dash=True, readable=False))
+@click.option("--force", is_flag=True, help="Replace FILE if it exists and the export is complete.")
+@mount_option
+@pass_app
+def export(app: App, path: str, file: str, force: bool, mount: str) -> int:  # noqa: FBT001
+    """Export a folder as one JSON or YAML document.
+
+    The document maps the path of each secret below PATH to its current data. FILE gets mode 0600, and is YAML if its
+    name ends in .yaml or .yml. With -, the document goes to standard output, as -format selects. Denied secrets are
+    named, and the exit code is then 2.
+
+    \b
+    Examples:
+      holdfast kv export secret/myapp myapp.json
+      holdfast kv export -format=yaml secret/myapp -
+    """
+    if format_of(file) == "env":
+        raise LocalError("a folder does not fit a .env file. Use a name that ends in .json or .yaml.", field="file")
+    report = Report(app, "export", "Exported", "without a current value", [], is_plan_shown=True)
+    with open_folder(app, mount, path) as folder:
+        entries = _read_entries(folder, report.results)
+        if file == "-":
+            for text in format_document(entries, "yaml" if app.format is Format.YAML else "json"):
+                click.echo(text.encode(), nl=False)
+            click.echo(report.format(preview=False), err=True)
+        else:
+            try:
+                with raising_on_termination():  # or the partial file would remain
+                    _save(report, format_document(entries, format_of(file)), file, force=force)
+            except Terminated as ended:
+                return -int(ended.args[0])
+            report.show(preview=False)
+    report.require_complete()
+    return 0
+
+
+def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> None:
+    with create_output(file, force=force) as output:
+        output.file.writelines(text.encode() for text in texts)
+        if (failures := report.having(Status.FAILED)) and Path(file).expanduser().exists():
+            click.echo("\n".join(failure.format() for failure in failures), err=True)
+            raise FailedPrecondition(
+                f"the export is incomplete, so {file} was not replaced. Correct the causes, or choose another file."
+            )
+        output.sync()
+        output.keep()
+
+
+def _read_entries(folder: Folder, results: list[Result]) -> Iterator[Entry]:
+    """Yield the secrets that have a value, and add the result of each path to `results`."""
+
+    def read(name: str) -> tuple[Result, Entry | None]:
+        with attempting(Result(folder.locate(name).path, "export", Status.SKIPPED)) as result:
+            if (data := folder.read(name).data) is not None:
+                result.status = Status.DONE
+                return result, Entry(name, data)
+        return result, None
+
+    names, failures = folder.walk()
+    results += failures
+    for result, entry in process(read, names, "Exported", len(names)):
+        results.append(result)
+        if entry is not None:
+            yield entry

@@ -1,0 +1,134 @@
+"""A KV folder: finding and reading its secrets, and working on several of them at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from holdfast.client.cli.app import App
+from holdfast.client.cli.kv.folders.report import Result, attempting
+from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
+from holdfast.client.cli.kv.writes import list_plain
+from holdfast.client.cli.progress import ProgressLine
+from holdfast.client.local_errors import LocalError
+from holdfast.common.kv_paths import is_missing_secret
+from holdfast.proto.errors import NotFound
+
+if TYPE_CHECKING:
+    from holdfast.client.sync import Client
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+BATCH_SIZE = 8
+"""How many secrets are processed at once, and so how many values are in memory."""
+
+
+@dataclass(frozen=True)
+class Current:
+    """A secret's current version, which is 0 if it has none. `data` is None unless it is readable."""
+
+    version: int = 0
+    data: dict[str, Any] | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True)
+class Folder:
+    """A folder or a whole mount. Names are relative to it, so a secret with the folder's own path is outside it."""
+
+    client: Client
+    location: SecretLocation
+
+    def locate(self, name: str) -> SecretLocation:
+        """Return the location of a secret or a subfolder."""
+        location = self.location
+        return SecretLocation(location.mount, f"{location.name}/{name}".strip("/"), location.versioned)
+
+    def walk(self) -> tuple[list[str], list[Result]]:
+        """Return the sorted names of the secrets, and a failure for each subfolder that cannot be listed.
+
+        Each folder is listed separately, because a recursive list silently omits those. Raises NotFound if it is empty.
+        """
+        names: list[str] = []
+        failures: list[Result] = []
+        keys = self._list("")
+        if not keys:
+            hint = short_path_hint(self.location)
+            raise NotFound(f"no secrets exist below {self.location.path}/. {hint}".rstrip())
+        progress = ProgressLine()
+        while keys:
+            key = keys.pop()
+            if not key.endswith("/"):
+                names.append(key)
+                continue
+            with attempting(Result(f"{self.locate(key).path}/", "list")) as result:
+                keys += self._list(key)
+            if result.error:
+                failures.append(result)
+            progress.print_message(f"Found {len(names):,} secrets")
+        progress.end()
+        return sorted(names), failures
+
+    def _list(self, prefix: str) -> list[str]:
+        location = self.locate(prefix)
+        if location.versioned:
+            keys = self.client.kv.list(location.name, mount=location.mount)
+        else:
+            keys = list_plain(self.client, location, recursive=False, filtered=False)
+        try:
+            return [prefix + key for key in keys]
+        except NotFound as missing:
+            if "nothing is stored" not in missing.message:
+                raise
+            return []
+
+    def read(self, name: str) -> Current:
+        """Read a secret's current version."""
+        location = self.locate(name)
+        try:
+            if not location.versioned:
+                return Current(1, self.client.logical.read(location.path).data or {})
+            secret = self.client.kv.get(location.name, mount=location.mount)
+        except NotFound as missing:
+            if not (is_missing_secret(missing) or "no such version" in missing.message):
+                raise
+            return Current()
+        return Current(secret.version, secret.data)
+
+    def read_details(self, name: str) -> dict[str, Any]:
+        """Read the metadata of a versioned secret and of its versions."""
+        return self.client.logical.read(self.locate(name).api_path("metadata"), {"details": True}).data or {}
+
+
+@contextmanager
+def open_folder(app: App, mount: str, path: str) -> Iterator[Folder]:
+    """Connect to a folder. Raises LocalError if it is not in a KV mount."""
+    with app.quiet_client() as client:
+        location = locate(app, client, mount, path, whole_mount=True)
+        if not location.versioned:
+            described = client.logical.read(f"sys/internal/ui/mounts/{location.mount}").data or {}
+            if described["type"] not in ("kv", "generic"):
+                raise LocalError(f"{location.mount}/ is not a KV mount. Specify a folder of one.", field="path")
+        yield Folder(client, location)
+
+
+def process(function: Callable[[T], R], items: Iterable[T], doing: str, total: int | None) -> Iterator[R]:
+    """Yield the result for each secret in order, and show the progress. `doing` is a verb, such as "Reading"."""
+    progress = ProgressLine()
+    remaining = iter(items)
+    done = 0
+    try:
+        with ThreadPoolExecutor(BATCH_SIZE) as pool:
+            while batch := list(islice(remaining, BATCH_SIZE)):
+                yield from pool.map(function, batch)
+                done += len(batch)
+                if total is None:
+                    progress.print_message(f"{doing} {done:,} secrets")
+                else:
+                    progress.show(doing, done, total)
+    finally:
+        progress.end()

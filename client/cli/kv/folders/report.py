@@ -1,0 +1,140 @@
+"""The preview, the confirmation and the outcome of a command for a whole folder."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import App
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import Declined, RequestDenied
+from holdfast.client.cli.kv.pages import count_secrets
+from holdfast.client.cli.output import Format, plain
+from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+
+CHANGED = "it changed after the preview, and was left as it is"
+
+
+class Status(enum.StrEnum):
+    """What became of a secret."""
+
+    PLANNED = "planned"
+    DONE = "done"
+    SKIPPED = "skipped"
+    FAILED = "failed"
+
+
+@dataclass(slots=True)
+class Result:
+    """The plan for one secret, and then its outcome."""
+
+    path: str
+    action: str
+    status: Status = Status.PLANNED
+    description: str = ""
+    facts: dict[str, Any] = field(default_factory=dict, repr=False)
+    """Further fields of the JSON output."""
+    error: str = ""
+
+    def fail(self, error: str) -> None:
+        """Record why the secret cannot be processed."""
+        self.status = Status.FAILED
+        self.error = error
+
+    def format(self) -> str:
+        """Return the line for the table format."""
+        text = f"FAILED: {self.error}" if self.error else f"{self.action} {self.description}".rstrip()
+        return plain(f"{self.path}  {text}")
+
+
+@contextmanager
+def attempting(result: Result) -> Iterator[Result]:
+    """Record an error that concerns only one secret. Any other, such as an outage, ends the command."""
+    try:
+        yield result
+    except RequestDenied as denial:
+        result.fail(f"permission denied: {denial.access}")
+    except Conflict:
+        result.fail(CHANGED)
+    except (PermissionDenied, FailedPrecondition, InvalidArgument, NotFound) as error:
+        result.fail(error.message)
+
+
+@dataclass
+class Report:
+    """The results of a command."""
+
+    app: App
+    verb: str
+    past: str
+    """The verb's past tense."""
+    skipped: str
+    """What is true of the skipped secrets."""
+    results: list[Result]
+    is_plan_shown: bool = False
+
+    def having(self, *statuses: Status) -> list[Result]:
+        """Return the results that have one of these statuses."""
+        return [result for result in self.results if result.status in statuses]
+
+    def confirm(self, *, yes: bool, loss: str = "", flag: str = "", has_flag: bool = False) -> None:
+        """Show the plan on a terminal, and have it confirmed. Raises Declined.
+
+        loss: what is lost permanently. Unless the user is asked, `flag` must confirm that: -yes does not.
+        """
+        app = self.app
+        asks = app.interactive and not yes and not app.follows(Difference.PROMPTS)
+        is_refused = bool(loss) and not (asks or has_flag)
+        if asks or is_refused:
+            click.echo(self.format(preview=True), err=True)
+            self.is_plan_shown = True
+        if is_refused:
+            raise Declined(f"{loss} Nothing was done. Add {flag} to confirm it.")
+        app.confirm(loss or "This applies the changes above.", yes=yes)
+
+    @contextmanager
+    def applying(self) -> Iterator[None]:
+        """Show what was done if the command ends early."""
+        try:
+            yield
+        except BaseException:
+            self.show(preview=False)
+            raise
+
+    def show(self, *, preview: bool, **facts: Any) -> None:
+        """Print the results in the selected format."""
+        if self.app.format is Format.TABLE:
+            click.echo(self.format(preview=preview))
+            return
+        results = [
+            {"path": result.path, "action": result.action, "status": result.status.value, **result.facts}
+            | ({"error": result.error} if result.error else {})
+            for result in self.results
+        ]
+        self.app.show({"data": {"preview": preview, **facts, "results": results}}, str)
+
+    def format(self, *, preview: bool) -> str:
+        """Return a line for each change and each failure, and a summary."""
+        changes = self.having(Status.PLANNED if preview else Status.DONE)
+        failures = self.having(Status.FAILED)
+        lines = [result.format() for result in (failures if self.is_plan_shown else changes + failures)]
+        counts = {
+            self.skipped: len(self.having(Status.SKIPPED)),
+            "failed": len(failures),
+            "unfinished: run the command again": 0 if preview else len(self.having(Status.PLANNED)),
+        }
+        summary = f"{f'Would {self.verb}' if preview else self.past} {count_secrets(len(changes))}"
+        return "\n".join([*lines, "; ".join([summary, *(f"{n} {text}" for text, n in counts.items() if n)]) + "."])
+
+    def require_complete(self) -> None:
+        """Raise FailedPrecondition, for exit code 2, if a secret or a subfolder failed."""
+        if failures := self.having(Status.FAILED):
+            raise FailedPrecondition(
+                f"the result is incomplete: {len(failures)} of {len(self.results)} paths failed. Correct the causes,"
+                " and run the command again."
+            )
