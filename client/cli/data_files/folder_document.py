@@ -162,7 +162,7 @@ def _cut(lines: Iterator[str], source: str) -> Iterator[tuple[_Piece, _Parser]]:
     else:
         raise LocalError(f"{source} is empty.", field="data")
     rest = ("\n" if is_fenced and line.rstrip() == "```" else line for line in chain([first], lines))
-    if first.lstrip().startswith("{"):
+    if first.lstrip().startswith(("{", "//", "/*")):  # JSON's error explains that it has no comments
         yield from ((piece, parse_json) for piece in _cut_json(rest, blank_lines, source))
     else:
         yield from ((piece, parse_yaml) for piece in _cut_yaml(rest, blank_lines, source))

@@ -94,6 +94,7 @@ def test_unquoted_yaml_keeps_its_text() -> None:
         ('{"password": "hunter2"}', "must map to the data of a secret"),
         ("a:\n", "must map to the data of a secret"),
         ('{"a": {"k": 1e999}}', "infinity"),
+        ('// note\n{"a": {}, "b": {}}', "allows no comments"),
         ('{"a": {},}', "not valid JSON"),
         ('{,"a": {}}', "not valid JSON"),
         ('{"a": {}, "b": {"k": hunter2}}', r"line 1, column 22"),
