@@ -26,7 +26,7 @@ import urllib3
 from urllib3.connection import HTTPConnection
 
 from holdfast.common.network.connect import is_too_old, open_socket, tls_handshake, verifies_name
-from holdfast.common.network.errors import StepFailed
+from holdfast.common.network.errors import NoAllowedAddress, StepFailed
 from holdfast.common.network.resolver import SERVER_NAMES
 from holdfast.common.proxy import Proxy, ProxyServer
 from holdfast.common.tls import client_context, tls_reason
@@ -65,6 +65,10 @@ class UntrustedCertificate(HttpError):
 
 class ExpiredCertificate(UntrustedCertificate):
     """The server's certificate has expired."""
+
+
+class AddressNotAllowed(HttpError):
+    """The caller allows none of the host's addresses."""
 
 
 class TimedOut(HttpError):
@@ -126,7 +130,8 @@ class Connection:
     tls: for https; the system's CAs are trusted without it.
     server_name: the name to verify in the certificate, if not the URL's host.
     proxy: used if it applies to the host.
-    tunnel: whether plain HTTP also passes the proxy with CONNECT, as it must after `detach`."""
+    tunnel: whether plain HTTP also passes the proxy with CONNECT, as it must after `detach`.
+    allows: selects the numeric addresses that may be contacted."""
 
     def __init__(
         self,
@@ -136,7 +141,9 @@ class Connection:
         server_name: str = "",
         proxy: Proxy | None = None,
         tunnel: bool = False,
+        allows: Callable[[str], bool] | None = None,
     ) -> None:
+        self._allows = allows
         with _translated():
             parts = urlsplit(url)
             if parts.scheme not in ("http", "https") or not parts.hostname:
@@ -284,7 +291,11 @@ class Connection:
         # A proxy receives its password before any certificate is verified.
         verified = verifies_name(self._tls) and not (self._proxy and self._proxy.headers)
         return open_socket(
-            *self._next_hop, verified=verified, timeout_s=self._meter.timeout_s(), total_s=self._meter.remaining_s()
+            *self._next_hop,
+            verified=verified,
+            timeout_s=self._meter.timeout_s(),
+            total_s=self._meter.remaining_s(),
+            allows=self._allows,
         )
 
     def _establish(self, stream: socket.socket) -> HTTPConnection:
@@ -428,6 +439,8 @@ def translate(error: BaseException, suffix: str = "") -> HttpError:
         error = cause
     if isinstance(error, HttpError):
         return error
+    if isinstance(error, NoAllowedAddress):
+        return AddressNotAllowed(str(error))
     if isinstance(error, ssl.SSLCertVerificationError):
         has_expired = getattr(error, "verify_code", None) == _X509_HAS_EXPIRED
         return (ExpiredCertificate if has_expired else UntrustedCertificate)(tls_reason(error))

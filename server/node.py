@@ -84,7 +84,7 @@ class Node:
             job.name: LeaderLoop(
                 job.name, job.step, rest=job.rest, runtime=base.runtime, on_failure=base.metrics.leader_work_failed
             )
-            for job in host.select_jobs(list_jobs(base, consensus, audit, keys, leader, members, health))
+            for job in host.select_jobs(list_jobs(base, consensus, audit, keys, leader, members, requests, health))
         }
         self._reactions = Reactions(
             base=base, consensus=consensus, audit=audit, leader=leader, requests=requests, health=health, host=host
@@ -183,6 +183,7 @@ class Node:
         await self.requests.watches.stop()
         for loop in self.loops.values():
             await loop.stop()
+        await self.requests.notifier.stop()
         await self.leader.upkeep.stop()
         await self.base.plugin_host.stop()
         self.leader.snapshots.stop()

@@ -40,6 +40,7 @@ COMMANDS = {
     "monitor": f"{_HERE}.monitor:monitor",
     "namespace": f"{_HERE}.namespace:namespace",
     "network-rule": f"{_HERE}.network_rule:network_rule",
+    "notification": f"{_HERE}.notification:notification",
     "operator": f"{_HERE}.operator.commands:operator",
     "patch": f"{_HERE}.logical:patch",
     "path-help": f"{_HERE}.path_help:path_help",

@@ -71,6 +71,7 @@ SUDO_PATHS: dict[str, str] = {
     "sys/network-rules/report": "read",
     "sys/network-rules/rule/*": "read write delete",
     "sys/network-rules/rule/*/promote": "write",
+    "sys/notifications/config": "read write",
     "sys/plugins/catalog/*": "read list",
     "sys/plugins/catalog/*/*": "read write delete",
     "sys/purge-hold/end": "write",

@@ -75,6 +75,7 @@ from holdfast.cluster.raft.succession import AuditTester
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.raft.transport import LinksTransport
 from holdfast.cluster.raft.worker import Worker
+from holdfast.cluster.raft.written_keys import list_written_keys
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -218,6 +219,14 @@ class RaftNode:
         if all(member.node_id != self._member.node_id for member in self._initial_members):
             return None
         return membership.initial(self._initial_members)
+
+    def applied_index(self) -> int:
+        """Return the index of the last applied entry. Cheaper than `status`."""
+        return 0 if self._machine is None else self._machine.applied
+
+    def list_written_keys(self, after: int, until: int) -> list[bytes] | None:
+        """Return the keys that some applied entries may have written, or None if that is unknown."""
+        return list_written_keys(self._running().log, after, until)
 
     def found_cluster(self) -> bool:
         """Make this node the only member of a new cluster. Return False if it has ever heard from a cluster."""

@@ -8,9 +8,9 @@ import math
 import socket
 import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
-from holdfast.common.network.errors import StepTimedOut
+from holdfast.common.network.errors import NoAllowedAddress, StepTimedOut
 from holdfast.common.network.race import Race
 from holdfast.common.network.resolver import LOOKUP_TIMEOUT_S, SERVER_NAMES, Resolved
 
@@ -18,15 +18,28 @@ AGE_MAX_S = 30.0
 """How long a pooled connection is used, so that a busy pool follows a name that has moved."""
 
 
-def open_socket(host: str, port: int, *, verified: bool, timeout_s: float, total_s: float = math.inf) -> socket.socket:
+def open_socket(
+    host: str,
+    port: int,
+    *,
+    verified: bool,
+    timeout_s: float,
+    total_s: float = math.inf,
+    allows: Callable[[str], bool] | None = None,
+) -> socket.socket:
     """Return a blocking socket with the timeout `timeout_s`. Raises OSError, or ValueError for an invalid name.
 
     verified: see `Resolver.resolve`.
     timeout_s: for connecting to each address. The lookup does not count.
     total_s: the time until the caller's deadline, which also ends the lookup.
+    allows: selects the numeric addresses that may be contacted. If there is none, NoAllowedAddress is raised.
     """
     expires_s = time.monotonic() + min(total_s, LOOKUP_TIMEOUT_S + timeout_s)
     resolved = SERVER_NAMES.resolve(host, verified=verified, timeout_s=total_s)
+    if allows is not None:
+        resolved = Resolved(list(filter(allows, resolved.addresses)))  # without those of a pending lookup
+        if not resolved.addresses:
+            raise NoAllowedAddress("none of the host's addresses is allowed")
     stream = _run(Race(resolved, port, timeout_s), expires_s)
     stream.settimeout(None if math.isinf(timeout_s) else timeout_s)
     return stream

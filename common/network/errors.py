@@ -34,3 +34,7 @@ def failed_step(error: BaseException | None) -> str:
             return error.strerror
         error = error.__context__
     return ""
+
+
+class NoAllowedAddress(StepFailed):
+    """The caller allows none of a host's addresses, so nothing was contacted."""

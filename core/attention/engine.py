@@ -20,6 +20,7 @@ from holdfast.core.attention.fallbacks import (
     fallback_scans,
 )
 from holdfast.core.attention.scan import MountChecks, Scan
+from holdfast.core.attention.visibility import Visibility
 from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -28,7 +29,6 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind
 from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.barrier import Barrier
@@ -130,8 +130,7 @@ class _Page:
         self._checks = checks
         self._start = start
         self._prefix = ctx.scope.path + ctx.data["prefix"]
-        self._allowed: dict[tuple[Operation, str], bool] = {}
-        self._filters: dict[tuple[Operation, str], EntryFilter | None] = {}
+        self._visibility = Visibility(ctx, txn)
         self._work = 0
 
     async def fill(self, fallbacks: FallbackReports) -> _Cursor | None:
@@ -190,20 +189,8 @@ class _Page:
             await asyncio.sleep(0)
 
     async def _is_visible(self, scan: Scan, item: Item) -> bool:
-        path = scan.base + item.subject.path
-        if not path.startswith(self._prefix if item.subject.path else self._ctx.scope.path):
-            return False
-        operation, revealing_path = item.subject.revealed_by
-        request = operation, "/" + (scan.base + revealing_path).removeprefix(self._ctx.scope.path)
-        if request not in self._allowed:
-            is_locked = (await stored_namespaces(self._txn)).locked(path)
-            self._allowed[request] = not is_locked and await self._ctx.allows(*request)
-        if not self._allowed[request] or operation is not Operation.LIST or not item.subject.path:
-            return self._allowed[request]
-        if request not in self._filters:
-            self._filters[request] = await self._ctx.find_list_filter(request[1])
-        shows = self._filters[request]
-        return shows is None or await shows(path.rpartition("/")[2])
+        is_selected = not item.subject.path or (scan.base + item.subject.path).startswith(self._prefix)
+        return is_selected and await self._visibility.shows(scan.base, item.subject)
 
     async def _visible_error(self, item: Item, path: str) -> str:
         """Return the last error if the caller may read the object, because it can describe the object's settings."""

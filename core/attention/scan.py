@@ -12,6 +12,7 @@ from holdfast.core.leases import store
 from holdfast.core.leases.obligations import find_kept
 from holdfast.core.mounts import table
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.notifications import attention as subscriptions
 from holdfast.core.plugin import Engine, Operation, StorageView
 from holdfast.core.plugin.attention import GRACE, AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.bad_records import BadRecord, isolated
@@ -109,13 +110,14 @@ class MountChecks:
         }
 
     def cluster_scans(self, txn: Transaction, now: datetime) -> Sequence[Scan]:
-        """Return the scans of all namespaces: overdue revocations, what a restore has left, skipped and held work."""
+        """Return the scans of all namespaces: overdue revocations, what a restore has left, and stalled work."""
         checks = [
             (store.LEASES_PREFIX, RecordCheck(index, partial(_inspect_lease, txn, index)))
             for index in ("irrevocable/", "revoke/")
         ]
         checks += [(RESTORE_PREFIX, check) for check in attention_checks(self.declarations, txn)]
         checks.append((skipped_work.PREFIX, skipped_work.CHECK))
+        checks.append((subscriptions.PREFIX, subscriptions.CHECK))
         if reason := self._explain_purge_hold():
             checks.append((skipped_work.PREFIX, RecordCheck("", partial(_report_hold, reason))))
         return [Scan(check, AttentionContext(now), prefix, "", number) for number, (prefix, check) in enumerate(checks)]

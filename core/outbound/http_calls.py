@@ -8,6 +8,7 @@ import ssl
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from holdfast.common import http
@@ -23,6 +24,15 @@ _PUBLIC_HEADERS = frozenset(("accept", "content-type", "user-agent"))
 """Any other header may hold a credential."""
 
 
+class Restriction(NamedTuple):
+    """For a URL that is a secret, and that someone other than an operator has chosen."""
+
+    label: str
+    """Stands for the host and the port in the log."""
+    allows: Callable[[str], bool]
+    """Selects the numeric addresses that may be contacted."""
+
+
 def request(
     method: str,
     url: str,
@@ -35,6 +45,7 @@ def request(
     credentials: str | None = None,
     is_repeatable: bool = False,
     before_send: Callable[[], object] = lambda: None,
+    restriction: Restriction | None = None,
 ) -> http.Response:
     """Send a request. Blocks. Raises HttpError, whose `was_sent` tells whether it may have taken effect.
 
@@ -42,7 +53,17 @@ def request(
     is_repeatable: the request has no side effects, so it is sent again if the server has closed a reused connection.
     before_send: runs once there is a connection, and may raise.
     """
-    call = _Call(method, url, limits=limits, body=body, headers=headers, tls=tls, proxy=proxy, credentials=credentials)
+    call = _Call(
+        method,
+        url,
+        limits=limits,
+        body=body,
+        headers=headers,
+        tls=tls,
+        proxy=proxy,
+        credentials=credentials,
+        restriction=restriction,
+    )
     call.before_send = before_send
     return call.run(is_repeatable=is_repeatable)
 
@@ -75,6 +96,7 @@ class _Call:
         tls: ssl.SSLContext | None,
         proxy: Proxy | None,
         credentials: str | None = None,
+        restriction: Restriction | None = None,
     ) -> None:
         self.before_send: Callable[[], object] = lambda: None
         self._method = method
@@ -85,7 +107,9 @@ class _Call:
         self._pools = None if caller.resources is None else caller.resources.pools
         origin, self._target = _split(url)
         self._key = PoolKey(caller.mount_uuid, origin, tls, proxy, _digest(credentials, headers))
-        self._attempt = attempts.Attempt(url_address(url), _classify, min(limits.idle_s, attempts.PATIENCE_S))
+        self._allows = None if restriction is None else restriction.allows
+        address = url_address(url) if restriction is None else restriction.label
+        self._attempt = attempts.Attempt(address, _classify, min(limits.idle_s, attempts.PATIENCE_S))
         self._start_clock()
 
     def run(self, *, is_repeatable: bool = True) -> http.Response:
@@ -93,7 +117,7 @@ class _Call:
         key = self._key
         with self._attempt:
             idle = None if self._pools is None else self._pools.take_idle(key)
-            connection = idle or PooledConnection(key.origin, tls=key.tls, proxy=key.proxy)
+            connection = idle or PooledConnection(key.origin, tls=key.tls, proxy=key.proxy, allows=self._allows)
             try:
                 response = None
                 if is_repeatable and idle is not None:

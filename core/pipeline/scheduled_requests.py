@@ -42,7 +42,7 @@ class ScheduledRequests:
 
         async def evaluate(call: Call, txn: Transaction) -> Response:
             target = await self.admission.locate(call, txn)
-            token = await self._assume(txn, requester, scope)
+            token = await self.assume(txn, requester, scope)
             call.trail.token = token.entry
             token = await with_identity(txn, token)
             call.trail.identity_policies = token.caller.identity_policies
@@ -53,7 +53,8 @@ class ScheduledRequests:
         call = self.intake.accept(request, kind=CallKind.DELEGATED)
         return (await self.intake.audited(call, self.intake.committer.current(call, evaluate))).data or {}
 
-    async def _assume(self, txn: Transaction, requester: Requester, scope: Scope) -> AuthenticatedToken:
+    async def assume(self, txn: Transaction, requester: Requester, scope: Scope) -> AuthenticatedToken:
+        """Return a token with a requester's own policies. Raises PermissionDenied and NamespaceLocked."""
         namespaces = await stored_namespaces(txn)
         namespaces.check_open(scope)
         home = namespaces.scope(requester.namespace)

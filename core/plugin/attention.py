@@ -43,6 +43,7 @@ class Kind(enum.StrEnum):
     MOUNT = enum.auto()
     DEPENDENCY = enum.auto()
     TASK = enum.auto()
+    SUBSCRIPTION = enum.auto()
 
 
 class Reason(enum.StrEnum):
@@ -61,6 +62,7 @@ class Reason(enum.StrEnum):
     DUPLICATE = enum.auto()
     IRREVERSIBLE = enum.auto()
     HELD = enum.auto()
+    NOT_DELIVERED = enum.auto()
 
 
 @dataclass(frozen=True)

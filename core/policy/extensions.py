@@ -139,6 +139,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("join-token", _MEMBERSHIP),
         Extension("kv", unmatched=_DELEGATES),
         Extension("network-rules", unmatched=_NEW_FEATURE),
+        Extension("notifications", unmatched="a write needs sudo, or a rule that names the route"),
         Extension("policy-validate", unmatched=_STATELESS),
         Extension("restore-repair", unmatched=_NEW_FEATURE),
         Extension("purge-hold", unmatched=_NEW_FEATURE),

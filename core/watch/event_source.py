@@ -13,7 +13,7 @@ from holdfast.cluster.raft.consensus import Transition
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.scope import MOUNT_DATA, NAMESPACE_DATA, ROOT, Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, decode_if_present, find_mount_table
-from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.namespaces.table import TABLE_NAME, TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.watch.events import Describer, Event, MountEvent
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import checked
@@ -67,6 +67,17 @@ class EventSource:
             txn = self.transaction()
             return await checked(txn, self._read_table(txn, transition, namespace_uuid), self.runtime.on_inconsistent)
         return ()
+
+    def may_concern(self, key: bytes) -> bool:
+        """Return whether `read` could find anything in a write of a key. Raises Sealed."""
+        if key.startswith(KeyClass.CLUSTER.value):
+            return False
+        names = _open_names(self.barrier(), key)
+        if (folder := next(names, "")) == NAMESPACE_DATA:
+            folder = next(islice(names, 1, None), "")
+        if folder == MOUNT_DATA:
+            return next(islice(names, 1, None), "") in self.describer.folders
+        return folder == "core" and next(names, "") in (MOUNTS_NAME, TABLE_NAME)
 
     async def _read_record(
         self, txn: Transaction, transition: Transition, namespace_uuid: str, mount_uuid: str, record: str

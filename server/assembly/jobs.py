@@ -13,6 +13,7 @@ from holdfast.server.assembly.health import HealthParts
 from holdfast.server.assembly.keys import KeyParts
 from holdfast.server.assembly.leader import LeaderParts
 from holdfast.server.assembly.members import MemberParts
+from holdfast.server.assembly.requests import RequestParts
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.members.api_address import ApiAddressUpdater
 
@@ -24,6 +25,7 @@ def list_jobs(
     keys: KeyParts,
     leader: LeaderParts,
     members: MemberParts,
+    requests: RequestParts,
     health: HealthParts,
 ) -> list[Job]:
     """Return the jobs in the order in which they start and stop."""
@@ -48,6 +50,7 @@ def list_jobs(
         Job("plugin processes", base.plugin_host.step),
         Job("plugin files", binary_plugins.Manifest(base.data_dir, consensus.raft, consensus.barrier).step),
         *leader.upkeep.list_jobs(),
+        Job("notifications", requests.notifier.step, rest=requests.notifier.rest),
     ]
     if (certificate := base.stores.peer_certificate) is not None:
         jobs.append(Job("peer certificate", partial(certificate.step, partial(_use_renewed_certificate, base))))

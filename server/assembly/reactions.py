@@ -46,6 +46,7 @@ class Reactions:
         self.requests.core.clear_caches()
         self.base.plugin_host.end_all()
         self.requests.watches.disturbed()
+        self.requests.notifier.reset()
         if keys_replaced:
             self.consensus.seal.seal(reason_for_sealing(self.consensus.raft.state))
 
@@ -54,6 +55,7 @@ class Reactions:
         self.requests.core.clear_caches()
         self.leader.upkeep.clear_caches()
         self.leader.inconsistencies.clear()
+        self.requests.notifier.clear()
         self.base.plugin_host.end_all()
         self.requests.watches.disturbed()
         if self.base.hsm is not None:
@@ -67,4 +69,5 @@ class Reactions:
             self.base.hsm.open()
         self.audit.auditing.unsealed()
         self.health.node.monitor.restart()
+        self.requests.notifier.resume()
         self.base.workers.unsealed()

@@ -11,6 +11,8 @@ from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.core import Core
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
+from holdfast.core.notifications.engine import NotificationsEngine
+from holdfast.core.notifications.notifier import Notifier
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Request, Response
 from holdfast.core.watch import Watches
@@ -28,6 +30,7 @@ from holdfast.server.assembly.keys import KeyParts
 from holdfast.server.assembly.later import Later
 from holdfast.server.assembly.leader import LeaderParts
 from holdfast.server.assembly.members import MemberParts
+from holdfast.server.assembly.notifications import build_notifier
 from holdfast.server.assembly.operator_mounts import build_operator_mounts
 from holdfast.server.assembly.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.config import (
@@ -48,6 +51,7 @@ class RequestParts:
     guards: Guards
     core: Core
     watches: Watches
+    notifier: Notifier
     loop_lag: LoopLagMonitor
     handle: Handle
     """Serves a request of a client of this process."""
@@ -72,15 +76,24 @@ def build_requests(
     base.metrics.add_collector(import_status)
     guards = _build_guards(base, consensus, audit, keys, leader, limiter)
     devices = audit.auditing.devices
+    notifications = NotificationsEngine(
+        SecretEvents.event_types,
+        lambda txn: later.requests.notifier.prepare_subscription(txn),
+        guards.check_side_effects,
+        runtime,
+    )
     mounts = [
         *audit_mounts(devices),
         *catalog_mounts(base.plugins, sorted(devices.types), base.plugin_host.settings),
         *keys.joining.mounts,
+        *notifications.mounts(),
         *build_operator_mounts(base, consensus, audit, keys, leader, members, import_status, later),
     ]
     core = _build_core(base, consensus, audit, leader, guards, mounts)
     consensus.clock_sync.share_ttls(core.ttls_s, core.set_ttls)
-    watches = _build_watches(base, consensus, core)
+    source = EventSource(SecretEvents(), consensus.barrier, core.transaction, runtime)
+    watches = _build_watches(base, consensus, core, source)
+    notifier = build_notifier(base, consensus, leader, core, source)
     clear_caches_after_restores(consensus.raft, core)
     handle = base.workers.with_seal_wait(core.handle)
     loop_lag = host.watch_event_loop(base.metrics, core, runtime)
@@ -98,6 +111,7 @@ def build_requests(
         guards=guards,
         core=core,
         watches=watches,
+        notifier=notifier,
         loop_lag=loop_lag,
         handle=handle,
         handle_forwarded=handle_forwarded,
@@ -175,8 +189,8 @@ def _build_core(
     )
 
 
-def _build_watches(base: BaseParts, consensus: ConsensusParts, core: Core) -> Watches:
-    publisher = Publisher(EventSource(SecretEvents(), consensus.barrier, core.transaction, base.runtime))
+def _build_watches(base: BaseParts, consensus: ConsensusParts, core: Core, source: EventSource) -> Watches:
+    publisher = Publisher(source)
     consensus.raft.on_transitions = publisher.note
     watches = Watches(
         consensus.instrumented,

@@ -20,6 +20,7 @@ from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
 from holdfast.core.network.merging import NETWORK_RULES
+from holdfast.core.notifications.records import OUTBOX_NAME
 from holdfast.core.plugin import obligations
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeContext, MergeRule
@@ -134,7 +135,7 @@ class Catalog:
                 found += await self._of_leases(paths, txn)
             elif area == STATE_PATH:
                 found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
-            elif name not in (MOUNTS_NAME, TABLE_NAME, APPLIED, "versions"):  # the last is the history of node versions
+            elif name not in (MOUNTS_NAME, TABLE_NAME, APPLIED, OUTBOX_NAME, "versions"):  # the nodes' versions
                 found += self._of_core(area, scope, name, paths)
         found.sort(key=lambda change: (not change.orphans, not change.is_deletion, change.path))
         return [*self._of_namespaces(), *self._of_mount_tables(), *found]

@@ -1,0 +1,1 @@
+"""Sends KV's events and the changes of `sys/attention` to HTTPS endpoints. See DESIGN.md."""

@@ -1,0 +1,236 @@
+"""Turns the writes of the log into waiting messages, and stores them with the position that it has reached."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from holdfast.cluster.raft.consensus import Applied, Transition
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.notifications.filters import may_select_below, selects_event
+from holdfast.core.notifications.outbox import Outbox, load_folder
+from holdfast.core.notifications.records import (
+    DESTINATIONS,
+    POSITION,
+    SUBSCRIPTIONS,
+    GapReason,
+    Message,
+    Position,
+    Subscription,
+)
+from holdfast.core.notifications.services import Services
+from holdfast.core.notifications.tail import Apply, Tail
+from holdfast.core.plugin import records
+from holdfast.core.plugin.names import paced
+from holdfast.core.watch.event_source import Gap
+from holdfast.core.watch.events import Event
+from holdfast.proto.errors import Conflict, Inconsistent, NotLeader
+from holdfast.storage import restore_id
+from holdfast.storage.batch import MAX_BATCH_BYTES
+from holdfast.storage.inconsistency import TornRead, checked_job, isolated
+from holdfast.storage.keyring import UnknownTerm
+from holdfast.storage.transaction import Transaction
+
+T = TypeVar("T")
+
+STORE_INTERVAL_S = 1.0
+"""How often changes are stored that are not urgent. A new leader repeats the deliveries of this time."""
+
+LAG_MAX = 200
+"""How many log entries without an event may follow the stored position. A restarted node reads them from its log."""
+
+_WRITES_PER_STEP = 200
+_TIMEOUT_S = 10.0
+
+
+class Recorder:
+    """The state of one leader's term. Call `load` first.
+
+    on_change: receives the IDs of the subscriptions that are new, or whose settings or destinations have changed.
+    """
+
+    def __init__(
+        self, services: Services, tail: Tail, outbox: Outbox, on_change: Callable[[Collection[str]], None]
+    ) -> None:
+        self.subscriptions: dict[str, Subscription] = {}
+        self.term = services.consensus.leader_term()
+        """0 once nothing more may be stored."""
+        self._services = services
+        self._tail = tail
+        self._outbox = outbox
+        self._on_change = on_change
+        self._position = Position(history_id="", restore_id=b"", index=0)
+        self._stored_index = 0
+        self._has_advanced = False
+        """Whether the position has passed a write that could not be told from an event without its values."""
+        self._stored_s = -STORE_INTERVAL_S
+
+    @property
+    def has_changes(self) -> bool:
+        """Whether anything remains to be stored."""
+        return self._outbox.has_changes or self._has_advanced or self._position.index - self._stored_index > LAG_MAX
+
+    async def load(self) -> None:
+        """Continue from the stored position, or queue a gap if it belongs to another log or to restored data."""
+        txn = self._services.transaction()
+        here = await self._services.find_position(txn)
+        stored = await self._run_job(txn, self._load(txn, here))
+        if (stored.history_id, stored.restore_id) == (here.history_id, here.restore_id) and stored.index <= here.index:
+            self._position = stored
+            self._stored_index = stored.index
+            return
+        is_restored = stored.restore_id != here.restore_id and restore_id.is_digest(here.restore_id)
+        if is_restored and stored.history_id != here.history_id:
+            await self._pause_restored(here)
+        self._skip_to(here)
+
+    async def record(self) -> bool:
+        """Queue the messages of the next writes, and return whether more are ready."""
+        await self._bridge()
+        written = 0
+        for apply in self._tail.list_after(self._position.index):
+            if written >= _WRITES_PER_STEP:
+                return True
+            await self._record_apply(apply)
+            self._position = replace(self._position, index=apply.index)
+            written += len(apply.transitions)
+        return False
+
+    async def store(self, *, is_forced: bool = False) -> None:
+        """Store the changes if they are due. Raises Unavailable, OutcomeUnknown or Conflict."""
+        now_s = self._services.runtime.monotonic()
+        is_due = self.has_changes and now_s - self._stored_s >= STORE_INTERVAL_S
+        if not (is_forced or is_due or self._outbox.is_urgent):
+            return
+        unstored = self._outbox.list_unstored()
+        # The position follows the messages that it covers, and a gap precedes the deletion of those that it replaces.
+        puts = [(path, record) for path, record in unstored.writes.items() if record is not None]
+        deletes = [(path, None) for path, record in unstored.writes.items() if record is None]
+        await self._commit([*puts, *deletes, (POSITION, self._position if self.subscriptions else None)])
+        self._outbox.mark_stored(unstored)
+        self._stored_index = self._position.index
+        self._has_advanced = False
+        self._stored_s = now_s
+        self._tail.trim(self._stored_index)
+
+    async def _load(self, txn: Transaction, here: Position) -> Position:
+        await self._load_subscriptions()
+        await self._outbox.load(txn, self.subscriptions)
+        async with isolated(txn):
+            starts = [subscription.start for subscription in self.subscriptions.values()]
+            first = min(starts, key=lambda start: (start.history_id == here.history_id, start.index), default=here)
+            return await records.find(txn, POSITION, Position) or first
+        return self._position  # the record cannot be read, and this position belongs to no log
+
+    async def _load_subscriptions(self) -> None:
+        """Read the subscriptions, and delete those of deleted namespaces."""
+        txn = self._services.transaction()
+        found, _ = await self._run_job(txn, load_folder(txn, SUBSCRIPTIONS, Subscription))
+        uuids = {"", *(await self._run_job(txn, stored_namespaces(txn))).paths_by_uuid}
+        if ended := [(one.storage_path, None) for one in found.values() if one.namespace_uuid not in uuids]:
+            await self._commit(ended)
+        before = self.subscriptions
+        self.subscriptions = {one.id: one for one in found.values() if one.namespace_uuid in uuids}
+        self._outbox.set_subscriptions(self.subscriptions)
+        if changed := [one for one in {*before, *self.subscriptions} if before.get(one) != self.subscriptions.get(one)]:
+            self._on_change(changed)
+
+    async def _pause_restored(self, here: Position) -> None:
+        """Pause the subscriptions of another cluster's snapshot, because that cluster may still send."""
+        for known in self.subscriptions.values():
+            txn = self._services.transaction()
+            current = await records.find(txn, known.storage_path, Subscription)
+            if current is not None and not current.is_paused and current.start.restore_id != here.restore_id:
+                records.save(txn, current.storage_path, replace(current, is_paused=True, is_restored=True))
+                await self._propose(txn)
+        await self._load_subscriptions()
+
+    async def _bridge(self) -> None:
+        """Pass the entries that the tail lacks. They are a gap, unless the log shows that they had no event."""
+        while (until := self._tail.complete_after) > self._position.index:
+            keys = self._services.log.list_written_keys(self._position.index, until)
+            await self._load_subscriptions()
+            if keys is None or any([self._services.source.may_concern(key) async for key in paced(keys)]):
+                self._skip_to(replace(self._position, index=until))
+            else:
+                self._position = replace(self._position, index=until)
+
+    def _skip_to(self, position: Position) -> None:
+        self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)
+        self._position = position
+        self._has_advanced = True
+
+    async def _record_apply(self, apply: Apply) -> None:
+        txn = self._services.transaction()
+        subscriptions_key = txn.physical(SUBSCRIPTIONS)
+        destinations_key = txn.physical(DESTINATIONS)
+        if any(transition.key.startswith(subscriptions_key) for transition in apply.transitions):
+            await self._load_subscriptions()
+        async for transition in paced(apply.transitions):
+            if transition.key == destinations_key:
+                self._on_change(self.subscriptions)
+            elif self._services.source.may_concern(transition.key):
+                self._has_advanced = True
+                await self._record_transition(transition)
+
+    async def _record_transition(self, transition: Transition) -> None:
+        try:
+            found = await self._services.source.read(transition)
+        except (TornRead, UnknownTerm, Inconsistent):
+            self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)
+            return
+        for one in found:
+            await (self._record_gap(one) if isinstance(one, Gap) else self._record_event(one))
+
+    async def _record_event(self, event: Event) -> None:
+        candidates = [one for one in self.subscriptions.values() if selects_event(one, event)]
+        recipients = await _select(candidates, lambda one: self._services.rights.sees_event(one, event))
+        self._outbox.add(Message(id=event.id, type=event.type, time=event.time, event=event), recipients)
+
+    async def _record_gap(self, gap: Gap) -> None:
+        if not gap.mount_path:
+            await self._load_subscriptions()
+        prefix = gap.namespace + gap.mount_path
+        candidates = [one for one in self.subscriptions.values() if may_select_below(one, prefix)]
+        recipients = await _select(candidates, lambda one: self._services.rights.sees_events_below(one, prefix))
+        self._outbox.add_gap(recipients, GapReason.MOUNT_CHANGED)
+
+    async def _commit(self, writes: Sequence[tuple[str, records.Record | None]]) -> None:
+        """Commit writes in their order, in as many batches as they need. No request reads them before it writes."""
+        txn = self._services.transaction()
+        for count, (path, record) in enumerate(writes, 1):
+            if record is None:
+                txn.delete(path)
+            else:
+                records.save(txn, path, record)
+            if count == len(writes) or not count % _WRITES_PER_STEP or txn.written_bytes > MAX_BATCH_BYTES // 2:
+                await self._propose(txn)
+                txn = self._services.transaction()
+
+    async def _propose(self, txn: Transaction) -> None:
+        consensus = self._services.consensus
+        await txn.get(POSITION)  # a restore changes its revision
+        if not self.term or self.term != consensus.leader_term():
+            raise NotLeader("this node's term has ended")
+        if not isinstance(await consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Applied):
+            raise Conflict("the state of the notifications changed while it was being stored")
+
+    def _run_job(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+        return checked_job(txn, work, self._services.runtime.on_inconsistent)
+
+
+async def _select(candidates: Sequence[Subscription], sees: Callable[[Subscription], Awaitable[bool]]) -> list[str]:
+    """Return the IDs of the entitled candidates. The number of waiting messages must not reveal hidden writes."""
+    selected = []
+    for count, subscription in enumerate(candidates, 1):
+        try:
+            if await sees(subscription):
+                selected.append(subscription.id)
+        except (Conflict, Inconsistent):  # the sender decides
+            selected.append(subscription.id)
+        if not count % 10:
+            await asyncio.sleep(0)
+    return selected

@@ -1,0 +1,121 @@
+"""Decides what a subscription's owner could see now, with the checks of the event stream and of `sys/attention`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from holdfast.core.attention.visibility import Visibility
+from holdfast.core.identity import with_identity
+from holdfast.core.notifications.filters import selects_attention, selects_type
+from holdfast.core.notifications.records import AttentionItem, Message, Subscription
+from holdfast.core.pipeline.call import Admitted, Call, CallKind
+from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
+from holdfast.core.policy.guard import NeedsAuthorization
+from holdfast.core.policy.patterns import overlaps
+from holdfast.core.reads.subscription_authorization import EventGuard
+from holdfast.core.request import Operation, Request
+from holdfast.core.watch.events import Event
+from holdfast.core.watch.subscription import EVENTS_MOUNT
+from holdfast.core.watch.subscription import Subscription as Stream
+from holdfast.proto.errors import NamespaceLocked, NotFound, PermissionDenied
+from holdfast.storage.transaction import Transaction
+
+T = TypeVar("T")
+
+_ATTENTION = "sys/attention"
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class OwnerRights:
+    """Each method raises Unavailable, Conflict or Inconsistent if it cannot decide."""
+
+    requests: ScheduledRequests
+    event_types: Sequence[str]
+
+    async def allows(self, subscription: Subscription, message: Message) -> bool:
+        """Return whether a message may be sent."""
+        if message.event is not None:
+            return await self.sees_event(subscription, message.event)
+        if message.item is not None:
+            return bool(await self.select_visible(subscription, [message.item]))
+        return await self.sees_any_type(subscription)
+
+    async def sees_event(self, subscription: Subscription, event: Event) -> bool:
+        """Return whether a subscriber with the owner's rights would receive an event."""
+        return await self._ask_stream(subscription, event.type, lambda stream: stream.allows(event))
+
+    async def sees_events_below(self, subscription: Subscription, prefix: str) -> bool:
+        """Return whether the owner may receive any selected event of a mount or a namespace."""
+
+        async def reaches(stream: Stream) -> bool:
+            return any(overlaps(pattern, prefix) for pattern in stream.patterns)
+
+        for event_type in self.event_types:
+            if selects_type(subscription, event_type) and await self._ask_stream(subscription, event_type, reaches):
+                return True
+        return False
+
+    async def sees_any_type(self, subscription: Subscription) -> bool:
+        """Return whether the owner may use the route of at least one selected type."""
+        if selects_attention(subscription) and await self._ask(subscription, _ATTENTION, {}, _confirm):
+            return True
+        for event_type in self.event_types:
+            if selects_type(subscription, event_type) and await self._ask_stream(subscription, event_type, _confirm):
+                return True
+        return False
+
+    async def select_visible(self, subscription: Subscription, items: Sequence[AttentionItem]) -> list[AttentionItem]:
+        """Return the items that the owner's `sys/attention` would show."""
+
+        async def select(admitted: Admitted) -> list[AttentionItem]:
+            visibility = Visibility(admitted.context, admitted.target.txn)
+            return [item for item in items if await visibility.shows(item.base, item.subject)]
+
+        return await self._ask(subscription, _ATTENTION, {}, select) or []
+
+    async def _ask_stream(
+        self, subscription: Subscription, event_type: str, question: Callable[[Stream], Awaitable[bool]]
+    ) -> bool:
+        async def ask(admitted: Admitted) -> bool:
+            committer = self.requests.intake.committer
+            guard = EventGuard(self.requests.admission, committer, admitted.token, lambda: admitted.target)
+            return await question(await guard.subscribe(admitted))
+
+        return bool(await self._ask(subscription, f"{EVENTS_MOUNT}subscribe/{event_type}", {"json": True}, ask))
+
+    async def _ask(
+        self,
+        subscription: Subscription,
+        path: str,
+        data: Mapping[str, Any],
+        question: Callable[[Admitted], Awaitable[T]],
+    ) -> T | None:
+        """Admit a read as the owner, and answer a question on the same state. Return None if the read is denied."""
+        intake = self.requests.intake
+        admission = self.requests.admission
+        request = Request(
+            operation=Operation.READ,
+            namespace=subscription.namespace,
+            path=path,
+            data=dict(data),
+            remote_address=subscription.owner.remote_address,
+        )
+
+        async def evaluate(call: Call, txn: Transaction) -> T | None:
+            target = await admission.locate(call, txn)
+            place = target.namespace_path
+            if place.missing or place.scope.uuid != subscription.namespace_uuid:
+                return None
+            token = await with_identity(txn, await self.requests.assume(txn, subscription.owner, place.scope))
+            return await question(await admission.route(target, token))
+
+        try:
+            return await intake.committer.current(intake.accept(request, kind=CallKind.DELEGATED), evaluate)
+        except (PermissionDenied, NeedsAuthorization, NamespaceLocked, NotFound):
+            return None
+
+
+async def _confirm(_admitted: object) -> bool:
+    return True

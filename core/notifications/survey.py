@@ -1,0 +1,153 @@
+"""Compares what needs attention with what each subscription was told, and queues the differences."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.attention.fallbacks import FallbackReports, ReadFallbacks, fallback_scans
+from holdfast.core.attention.scan import MountChecks, Scan
+from holdfast.core.background.throttle import throttle
+from holdfast.core.mounts.table import find_mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.notifications.filters import may_select_below, selects_attention, selects_item, selects_type
+from holdfast.core.notifications.outbox import Outbox
+from holdfast.core.notifications.records import ADDED, REMOVED, AttentionItem, GapReason, Message, Subscription
+from holdfast.core.notifications.rights import OwnerRights
+from holdfast.core.plugin.attention import AttentionContext, Kind
+from holdfast.core.plugin.helpers.times import system_default_ttl_s
+from holdfast.core.plugin.names import paced
+from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.proto.errors import Inconsistent
+from holdfast.storage.inconsistency import isolated
+from holdfast.storage.transaction import Transaction
+
+ITEMS_MAX = 10_000
+
+_PAGE = 50
+"""The number of items whose visibility is decided between two turns of the event loop."""
+
+
+@dataclass(frozen=True, kw_only=True, eq=False, repr=False)
+class Survey:
+    """transaction: begins a transaction without the caches, which a scan would displace."""
+
+    checks: MountChecks
+    read_fallbacks: ReadFallbacks
+    rights: OwnerRights
+    transaction: Callable[[], Transaction]
+    runtime: Runtime
+
+    async def run(self, subscriptions: Sequence[Subscription], outbox: Outbox) -> None:
+        """Queue a gap for each owner who can see nothing, and the changes of `sys/attention`."""
+        followers = []
+        async for subscription in paced(subscriptions):
+            try:
+                is_entitled = await self.rights.sees_any_type(subscription)
+            except Inconsistent:  # such as a policy of this owner; the others must not wait for its repair
+                is_entitled = False
+            progress = outbox.progress.get(subscription.id)
+            if not is_entitled and progress is not None and progress.gap is None:
+                outbox.add_gap([subscription.id], GapReason.ACCESS)
+            if selects_attention(subscription):
+                followers.append((subscription, is_entitled))
+        reports = await self.read_fallbacks("") if followers else {}
+        items = await self._find_items([one for one, _ in followers], reports, outbox) if followers else {}
+        await self._announce_removed(subscriptions, items, outbox, has_all_fallbacks=None not in reports.values())
+        await self._announce_added([one for one, is_entitled in followers if is_entitled], items, outbox)
+
+    async def _find_items(
+        self, subscriptions: Sequence[Subscription], reports: FallbackReports, outbox: Outbox
+    ) -> dict[str, AttentionItem]:
+        """Return the items that are announced or selected, by digest."""
+        found: dict[str, AttentionItem] = {}
+        room = ITEMS_MAX - len(outbox.announced)
+        txn = self.transaction()
+        txn.on_skipped = self.runtime.on_inconsistent
+        steps = 0
+        async for scan in self._list_scans(txn, subscriptions, reports):
+            async for _, items in scan.run(txn):
+                steps += 1
+                await throttle(steps)
+                for one in items:
+                    item = AttentionItem(
+                        base=scan.base,
+                        path=one.subject.path,
+                        kind=one.subject.kind,
+                        revealed_by=one.subject.revealed_by,
+                        reason=one.reason,
+                        due=one.due,
+                    )
+                    if (digest := item.digest) in outbox.announced:
+                        found[digest] = item
+                    elif room > 0 and any(selects_item(subscription, item) for subscription in subscriptions):
+                        found[digest] = item
+                        room -= 1
+        return found
+
+    async def _list_scans(
+        self, txn: Transaction, subscriptions: Sequence[Subscription], reports: FallbackReports
+    ) -> AsyncIterator[Scan]:
+        now = self.runtime.now()
+        for scan in (*self.checks.cluster_scans(txn, now), *await fallback_scans(txn, now, reports)):
+            yield scan
+        default_s, longest_s = self.rights.requests.admission.contexts.ttls_s
+        default_s = system_default_ttl_s(default_s, longest_s, vault_mode=await is_vault_mode(txn))
+        system = AttentionContext(now, default_s or longest_s, longest_s)
+        async for scope in paced((await stored_namespaces(txn)).scopes()):
+            if not (within := [one for one in subscriptions if may_select_below(one, scope.path)]):
+                continue
+            table = None
+            async with isolated(txn):
+                table = await find_mount_table(txn, scope)
+            for path, mount in ({} if table is None else table.mounts).items():
+                if any(may_select_below(one, scope.path + path) for one in within):
+                    for scan in self.checks.scans(system, scope, path, mount):
+                        yield scan
+
+    async def _announce_removed(
+        self,
+        subscriptions: Sequence[Subscription],
+        items: dict[str, AttentionItem],
+        outbox: Outbox,
+        *,
+        has_all_fallbacks: bool,
+    ) -> None:
+        by_id = {one.id: one for one in subscriptions if selects_type(one, REMOVED)}
+        async for digest, announced in paced(list(outbox.announced.items())):
+            item = announced.item
+            if digest in items or (item.kind is Kind.DEPENDENCY and not has_all_fallbacks):
+                continue
+            recipients = [one for one in announced.recipients if one in by_id and selects_item(by_id[one], item)]
+            outbox.add(self._to_message(REMOVED, item), recipients)
+            outbox.set_announced(item, ())
+
+    async def _announce_added(
+        self, subscriptions: Sequence[Subscription], items: dict[str, AttentionItem], outbox: Outbox
+    ) -> None:
+        informed = defaultdict[str, list[Subscription]](list)
+        for subscription in subscriptions:
+            new = [
+                item
+                async for digest, item in paced(items.items())
+                if subscription.id not in _list_informed(outbox, digest) and selects_item(subscription, item)
+            ]
+            for start in range(0, len(new), _PAGE):
+                for item in await self.rights.select_visible(subscription, new[start : start + _PAGE]):
+                    informed[item.digest].append(subscription)
+                await asyncio.sleep(0)
+        async for digest, recipients in paced(informed.items()):
+            item = items[digest]
+            outbox.add(self._to_message(ADDED, item), [one.id for one in recipients if selects_type(one, ADDED)])
+            outbox.set_announced(item, [*_list_informed(outbox, digest), *(one.id for one in recipients)])
+
+    def _to_message(self, message_type: str, item: AttentionItem) -> Message:
+        return Message(id=self.runtime.random_bytes(16).hex(), type=message_type, time=self.runtime.now(), item=item)
+
+
+def _list_informed(outbox: Outbox, digest: str) -> tuple[str, ...]:
+    announced = outbox.announced.get(digest)
+    return () if announced is None else announced.recipients

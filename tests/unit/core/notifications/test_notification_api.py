@@ -1,0 +1,145 @@
+"""`sys/notifications`: who may manage subscriptions, and what the requests accept and reveal."""
+
+import asyncio
+import json
+from unittest import mock
+
+import pytest
+from support.node.subscriptions import SUBSCRIBE
+from support.virtual.notified_sites import (
+    HOST,
+    MANAGE,
+    SUBSCRIPTIONS,
+    URL,
+    Inbox,
+    ask,
+    create_user,
+    notified,
+    put,
+    subscribe,
+)
+from support.virtual.simulated_sites import Site
+
+from holdfast.core.notifications import engine, transport
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
+from holdfast.server.telemetry.notifications import NotificationCollector
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.transaction import Transaction
+
+APP = f"{SUBSCRIPTIONS}/app"
+ALL = '{ capabilities = ["create", "read", "update", "delete", "list", "sudo"] }\n'
+
+
+@notified()
+async def test_write_changes_only_what_it_names(inbox: Inbox, site: Site) -> None:
+    await subscribe(site, types=["kv-v2/*"], paths=["secret/a"])
+    assert await site.write(APP, format="slack", paths=[]) == {}
+    shown = await ask(site, "read", APP)
+    assert (shown["format"], shown["types"], shown["paths"], shown["state"]) == ("slack", ["kv-v2/*"], [], "active")
+    assert await ask(site, "list", SUBSCRIPTIONS) == {"keys": ["app"], "key_info": {"app": shown}}
+    assert await site.write(f"{APP}/test") == {"delivered": True, "error": ""}
+    assert [attempt.url for attempt in inbox.attempts] == [URL]
+    await ask(site, "delete", APP)
+    with pytest.raises(NotFound):
+        await ask(site, "list", SUBSCRIPTIONS)
+
+
+@notified()
+async def test_invalid_settings_are_rejected_without_quoting_the_url(inbox: Inbox, site: Site) -> None:
+    for settings in (
+        {},
+        {"url": f"http://{HOST}/hook-credential"},
+        {"url": f"https://user:hook-credential@{HOST}/"},
+        {"url": f"{URL} x"},
+        {"url": URL, "types": ["pki/*"]},
+        {"url": URL, "paths": ["secret/"]},
+        {"url": URL, "paths": ["a" * 257]},
+        {"url": URL, "ca_cert": "nonsense"},
+    ):
+        with pytest.raises(InvalidArgument) as raised:
+            await site.write(APP, **settings)
+        assert "hook-credential" not in raised.value.message
+    with pytest.raises(InvalidArgument, match="name must be"):
+        await subscribe(site, "a:b")
+
+
+@notified(2)
+async def test_only_the_root_namespace_allows_destinations(inbox: Inbox, site: Site, new: Site) -> None:
+    with pytest.raises(FailedPrecondition, match="allowed_hosts"):
+        await subscribe(new)
+    await site.write("sys/namespaces/team")
+    with pytest.raises(Unimplemented):
+        await site.write("team/sys/notifications/config", allowed_hosts=["other.test"])
+    await subscribe(site)
+    await site.write("sys/notifications/config", allowed_hosts=[])
+    await put(site, "a")
+    assert await inbox.take(20) == []
+    assert (await ask(site, "read", APP))["last_error"] == transport.HOST_NOT_ALLOWED
+    assert (await site.write(f"{APP}/test"))["error"] == transport.HOST_NOT_ALLOWED
+    await site.write("sys/notifications/config", allowed_hosts=[HOST])
+    assert await inbox.take(1) == ["app kv-v2/data-write secret/data/a"]
+
+
+@notified()
+async def test_only_a_rule_that_names_the_path_grants_writes(inbox: Inbox, site: Site) -> None:
+    await subscribe(site)
+    for pattern in ("*", "sys/*", "sys/+/subscriptions/*", "sys/n*"):
+        user = await create_user(site, "broad", f'path "{pattern}" {ALL}{SUBSCRIBE}')
+        for path in (f"{SUBSCRIPTIONS}/new", APP):
+            with pytest.raises(PermissionDenied, match="only a wildcard"):
+                await user.write(path, url=URL)
+        for path in (f"{APP}/rotate", f"{APP}/test"):
+            with pytest.raises(PermissionDenied, match="only a wildcard"):
+                await user.write(path)
+    assert await subscribe(await create_user(site, "named", MANAGE + SUBSCRIBE), "new")
+
+
+@notified()
+async def test_token_that_cannot_subscribe_cannot_own(inbox: Inbox, site: Site) -> None:
+    with pytest.raises(PermissionDenied, match="would send nothing"):
+        await subscribe(await create_user(site, "blind", MANAGE))
+    with pytest.raises(PermissionDenied, match="use limit"):
+        await subscribe(await create_user(site, "limited", MANAGE + SUBSCRIBE, num_uses=5))
+
+
+@notified()
+async def test_url_and_secrets_appear_in_no_response_audit_entry_log_or_metric(inbox: Inbox, site: Site) -> None:
+    audit = await site.enable_audit("first")
+    secrets = [await subscribe(site), (await site.write(f"{APP}/rotate"))["signing_secret"]]
+    inbox.failing.add("app")
+    await put(site, "a")
+    await asyncio.sleep(310)
+    responses = [
+        await site.write(f"{APP}/test"),
+        await ask(site, "list", SUBSCRIPTIONS),
+        await ask(site, "read", "sys/attention"),
+    ]
+    metrics = [str(one) for one in NotificationCollector(site.cluster.running_node().requests.notifier).collect()]
+    text = json.dumps([responses, audit.entries, site.cluster._trace.lines, metrics])
+    for shown in ("notification_failed", "not_delivered", "holdfast_notification_backlog", f"{APP}/rotate"):
+        assert shown in text
+    for hidden in (HOST, "hook-credential", *(secret.removeprefix("whsec_") for secret in secrets)):
+        assert hidden not in text
+
+
+@notified()
+async def test_number_of_subscriptions_is_limited(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/namespaces/team")
+    with mock.patch.multiple(engine, PER_NAMESPACE_MAX=2, PER_CLUSTER_MAX=3):
+        await subscribe(site, "a")
+        await subscribe(site, "b")
+        with pytest.raises(FailedPrecondition, match="delete one"):
+            await subscribe(site, "c")
+        await subscribe(site, "a", "team/")
+        with pytest.raises(FailedPrecondition, match="delete one"):
+            await subscribe(site, "b", "team/")
+    assert (await ask(site, "list", f"team/{SUBSCRIPTIONS}"))["keys"] == ["a"]
+
+
+@notified()
+async def test_nothing_is_stored_below_level_7(inbox: Inbox, site: Site) -> None:
+    with mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_7)):
+        with pytest.raises(FailedPrecondition, match="needs feature level 7"):
+            await subscribe(site)
+        with pytest.raises(FailedPrecondition, match="needs feature level 7"):
+            await site.write("sys/notifications/config", allowed_hosts=[HOST])

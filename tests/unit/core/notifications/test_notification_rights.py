@@ -1,0 +1,121 @@
+"""A message names only what the subscription's owner could see now."""
+
+import asyncio
+
+import pytest
+from support.node.subscriptions import SUBSCRIBE, grant
+from support.virtual.notified_sites import (
+    ATTENTION,
+    MANAGE,
+    SUBSCRIPTIONS,
+    URL,
+    Inbox,
+    add_expiring_issuer,
+    ask,
+    create_user,
+    notified,
+    put,
+    subscribe,
+)
+from support.virtual.simulated_sites import Site
+
+from holdfast.core.notifications.senders import NOT_ENTITLED
+from holdfast.proto.errors import InvalidArgument
+
+APP = f"{SUBSCRIPTIONS}/app"
+BASE = MANAGE + SUBSCRIBE
+SHOP = grant("secret/+/shop/*")
+LIST_PKI = 'path "pki/*" { capabilities = ["list"] }\n'
+
+
+@notified()
+async def test_hidden_events_are_neither_sent_nor_counted_after_the_token_ends(inbox: Inbox, site: Site) -> None:
+    owner = await create_user(site, "owner", BASE + SHOP + grant("secret/+/typed/*", '["kv-v2/destroy"]'))
+    await subscribe(owner, paused=True)
+    await owner.write("auth/token/revoke-self")
+    await put(site, "shop/db", "hidden", "typed/a")
+    await asyncio.sleep(2)
+    assert (await ask(site, "read", APP))["waiting"] == 1
+    await site.write(APP, paused=False)
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
+
+
+@notified()
+async def test_waiting_event_is_checked_again_before_each_attempt(inbox: Inbox, site: Site) -> None:
+    await subscribe(await create_user(site, "owner", BASE + SHOP + grant("secret/+/kept")))
+    inbox.failing.add("app")
+    await put(site, "shop/db", "kept")
+    await asyncio.sleep(2)
+    await site.write("sys/policies/acl/owner", policy=BASE + grant("secret/+/kept"))
+    inbox.failing.clear()
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/kept"]
+
+
+@notified()
+async def test_owner_is_whoever_set_the_url(inbox: Inbox, site: Site) -> None:
+    await subscribe(site, paths=["secret/shop/*"], paused=True)
+    other = await create_user(site, "other", BASE + SHOP, display_name="other")
+    await other.write(APP, paths=[])
+    with pytest.raises(InvalidArgument, match="send url"):
+        await other.write(APP, ca_cert="another CA")
+    assert (await ask(site, "read", APP))["owner"] == "root"
+    await put(site, "hidden", "shop/db")
+    await asyncio.sleep(1)
+    await other.write(APP, url=f"{URL}/other", paused=False)
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
+    await site.write(APP, types=["kv*"])
+    await put(site, "hidden")
+    assert await inbox.take() == []
+    assert (await ask(site, "read", APP))["owner"] == "token-other"
+
+
+@notified()
+async def test_disabled_entity_gets_no_event_and_no_gap_until_it_is_enabled(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/policies/acl/owner", policy=BASE + SHOP)
+    await site.write("auth/token/roles/person", allowed_entity_aliases=["ada"], allowed_policies=["owner"])
+    created = await site.cluster.request(
+        "update", "auth/token/create/person", {"entity_alias": "ada"}, token=site.token
+    )
+    entity = f"identity/entity/id/{created.auth['entity_id']}"
+    await subscribe(Site(site.cluster, created.auth["client_token"], {}))
+    await site.write(entity, disabled=True)
+    await put(site, "shop/db")
+    assert await inbox.take(70) == []
+    assert (await ask(site, "read", APP))["last_error"] == NOT_ENTITLED
+    await site.write(entity, disabled=False)
+    assert await inbox.take(70) == ["app gap access"]
+
+
+@notified()
+async def test_gap_of_a_hidden_mount_is_not_sent(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/mounts/hidden", type="kv")
+    await subscribe(await create_user(site, "owner", BASE + SHOP))
+    await ask(site, "delete", "sys/mounts/hidden")
+    assert await inbox.take() == []
+    await ask(site, "delete", "sys/mounts/secret")
+    assert await inbox.take() == ["app gap mount_changed"]
+
+
+@notified()
+async def test_attention_items_need_the_route_and_the_list(inbox: Inbox, site: Site) -> None:
+    issuer = await add_expiring_issuer(site)
+    await subscribe(await create_user(site, "no-route", BASE + LIST_PKI), "no-route")
+    await subscribe(await create_user(site, "owner", BASE + ATTENTION))
+    assert await inbox.take() == []
+    await site.write("sys/policies/acl/owner", policy=BASE + ATTENTION + LIST_PKI)
+    assert await inbox.take(65) == [f"app attention/added {issuer}"]
+    await site.write("sys/policies/acl/owner", policy=BASE + ATTENTION)
+    await ask(site, "delete", "sys/mounts/pki")
+    assert await inbox.take(65) == []
+
+
+@notified()
+async def test_network_rules_apply_to_the_owners_address(inbox: Inbox, site: Site) -> None:
+    rule = {"path": "secret/office", "cidrs": ["10.0.0.0/8"], "mode": "enforced"}
+    await site.write("sys/network-rules/rule/office", **rule)
+    for name, address in (("inside", "10.0.0.1:1"), ("outside", "192.0.2.1:1")):
+        path = f"{SUBSCRIPTIONS}/{name}"
+        await site.cluster.request("update", path, {"url": URL}, token=site.token, remote_address=address)
+    data = {"data": {"a": "b"}}
+    await site.cluster.request("update", "secret/data/office", data, token=site.token, remote_address="10.0.0.1:1")
+    assert await inbox.take() == ["inside kv-v2/data-write secret/data/office"]
