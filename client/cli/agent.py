@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.config import ClientConfig, lookup, read_ca_directory
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
@@ -186,7 +187,12 @@ def _client_config(app: App, settings: AgentSettings, ignored: Collection[str] =
         configured["ca_data"] = read_ca_directory(Path(settings.ca_directory))
         configured["ca_directory"] = Path(settings.ca_directory)
     flags = {name for name, value in app.settings.items() if value is not None}
-    return app.config(**{name: value for name, value in configured.items() if name not in {*flags, *ignored}})
+    overrides = {name: value for name, value in configured.items() if name not in {*flags, *ignored}}
+    if app.follows(Difference.ADDRESS) and "addresses" not in overrides:
+        from holdfast.client.cli.vault.settings import require_plain_address
+
+        require_plain_address(app)
+    return app.config(**overrides)
 
 
 def _client_config_like_vault(app: App, settings: AgentSettings) -> ClientConfig:

@@ -140,7 +140,7 @@ def _shape(app: App, config: str | None, arguments: Mapping[str, Any]) -> dict[s
     """Return the drill cluster's settings. Precedence: flags, node.yaml, the configured cluster, defaults."""
     settings = _shape_from_file(Path(config)) if config else {}
     shape = {**settings, **arguments}
-    configured = bool(app.settings.get("addresses") or lookup(app.environment, "ADDR") or app.context)
+    configured = bool(app.settings.get("addresses") or lookup(app.variables, "ADDR") or app.context)
     if configured and not {"nodes", "shares", "threshold"} <= set(shape):
         shape = {**_shape_from_cluster(app), **shape}
     shape = {"nodes": 3, "shares": 5, "threshold": min(3, shape.get("shares", 5)), **shape}
