@@ -116,6 +116,7 @@ class Difference(enum.Enum):
         "requires their verification, unless it was started with `-no-verify`",
     )
     SNAPSHOT_FILE = Behaviors("`snapshot save`", "replaces an existing file", "needs `-force` for that")
+    MONITOR = Behaviors("`monitor`", "exits with 1 after an error", "exits with 2", Scope.ALL_COMMANDS)
     DEV_SERVER = Behaviors("`server -dev`", "behaves as Vault", "needs `-dev-vault-mode` for that")
 
     MISSING_COMMANDS = Behaviors(
@@ -138,8 +139,8 @@ class Difference(enum.Enum):
     )
     SESSIONS = Behaviors(
         "`ssh`, `monitor`",
-        "also logs in with one-time passwords, and `monitor` exits with 1 after an error",
-        "has only `-mode=ca`, which is the default, and `monitor` exits with 2. Neither prints its request",
+        "also logs in with one-time passwords, and `monitor` keeps running on a sealed node",
+        "has only `-mode=ca`, which is the default, and `monitor` fails there. Neither prints its request",
         Scope.NOWHERE,
     )
     WORDING = Behaviors(

@@ -5,6 +5,9 @@ from __future__ import annotations
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.errors import EXIT_LOCAL
+from holdfast.proto.errors import HoldfastError
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -26,8 +29,8 @@ from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 def monitor(app: App, log_level: str, log_format: str) -> None:
     """Print a node's new log lines until interrupted.
 
-    Requires "read" on sys/monitor. Of several addresses, the first available node is followed. Exits with 2 when the
-    token ends, or the node is sealed or stops.
+    Requires "read" on sys/monitor. Of several addresses, the first available node is followed. Fails when the token
+    ends, or the node is sealed or stops.
 
     \b
     Examples:
@@ -36,5 +39,11 @@ def monitor(app: App, log_level: str, log_format: str) -> None:
     """
     from holdfast.client.cli.log_stream import follow_log
 
-    for line in follow_log(app.connection_config(), log_level, log_format, app.caution):
-        click.echo(line)
+    try:
+        for line in follow_log(app.connection_config(), log_level, log_format, app.caution):
+            click.echo(line)
+    except HoldfastError as error:
+        if not app.follows(Difference.MONITOR):
+            raise
+        app.print_error(error)
+        click.get_current_context().exit(EXIT_LOCAL)

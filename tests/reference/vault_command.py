@@ -15,7 +15,8 @@ so that the cluster behaves as Vault too. Vault's own command also keeps working
 
 It has the [commands and flags](commands.md) of `holdfast`, but the requests, exit codes and output of Vault
 {VAULT_VERSION}. Commands that Vault lacks, such as `operator attention`, behave as in `holdfast`, and need a node's
-address. So do `agent`, `proxy`, `events` and `monitor`."""
+address. So do `agent`, `proxy`, `events` and `monitor`. They use gRPC where `holdfast` does, so the rows of
+Vault mode that cover only Vault's API do not apply to them."""
 
 
 def pages() -> dict[str, str]:

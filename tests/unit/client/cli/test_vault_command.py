@@ -203,6 +203,12 @@ def test_header_cannot_replace_a_setting(header: tuple[str, str]) -> None:
         ClientConfig(headers=(header,))
 
 
+def test_monitor_exits_with_1_after_an_error(vault: Vault, server: Any) -> None:
+    server.replies = [Reply(403, (("X-Holdfast-Error", "reason=PERMISSION_DENIED"),), b'{"errors": ["denied"]}')]
+    result = vault("monitor")
+    assert (result.code, "denied" in result.err) == (1, True)
+
+
 def test_migrate_is_absent(vault: Vault) -> None:
     assert "No such command 'migrate'" in vault("migrate vault").err
     assert "migrate" not in vault("-h").out
@@ -235,3 +241,19 @@ def test_vaults_commands_exist() -> None:
 
 def test_version_is_that_of_the_api() -> None:
     assert VAULT_VERSION == API_VERSION
+
+
+@pytest.mark.parametrize("command", ["agent", "proxy"])
+@pytest.mark.parametrize("address", ["unix:///missing", "https://127.0.0.1:1/vault"])
+def test_agent_sends_no_credentials_to_another_address(
+    vault: Vault, tmp_path: Path, command: str, address: str
+) -> None:
+    """Without the socket or the path, the address is that of another server."""
+    (tmp_path / "token").write_text("private")
+    (config := tmp_path / "agent.hcl").write_text(
+        f'auto_auth {{\n method "token_file" {{ config = {{ token_file_path = "{tmp_path}/token" }} }}\n'
+        f' sink "file" {{ config = {{ path = "{tmp_path}/sink" }} }}\n}}\n'
+    )
+    assert vault(f"{command} -check -config={config}").code == 0
+    result = vault(f"{command} -check -config={config}", VAULT_ADDR=address)
+    assert (result.code, "needs the address of a node" in result.err) == (1, True)
