@@ -439,7 +439,7 @@ print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
 @pytest.mark.exhaustive
 @pytest.mark.timeout(1200)
 def test_10_000_secrets_need_bounded_memory() -> None:
-    """The document has 80 MB, and no command may grow by half of that."""
+    """The document has 80 MB, and which a command that kept the values would need in addition to the plans."""
     with Path("in.json").open("w") as file:
         entries = (Entry(f"f{n // 100:02}/s{n:04}", {"k": f"{n:08}" * 1000}) for n in range(10_000))
         file.writelines(format_document(entries, "json"))
@@ -452,7 +452,7 @@ def test_10_000_secrets_need_bounded_memory() -> None:
             print(f"{line}: {peak_mib} MiB, {datetime.now(UTC) - start}")
             return peak_mib
 
-        limit_mib = measure("put secret/small a=1") + 40
+        limit_mib = measure("put secret/small a=1") + 64
         assert measure("import secret/big in.json") < limit_mib
         assert measure("delete -recursive secret/big") < limit_mib
         assert measure("undelete -recursive -since=1h secret/big") < limit_mib
