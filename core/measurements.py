@@ -14,8 +14,10 @@ BUCKETS_PER_DOUBLING = 4
 
 _SHORTEST_S = 1e-6
 
-_LOGIN = re.compile(r"(?:^|/)auth/.+/(?:login|oidc/callback)(?:/|$)")
-"""Logins are recognized by their path, because a node that forwards a request does not route it."""
+_LOGIN = re.compile(r"/(?:login|oidc/callback)(?:/|$)")
+"""Logins are recognized by their path, because a node that forwards a request does not route it.
+
+A rejected path can have any length, so the search must take linear time."""
 
 
 class Timer:
@@ -55,7 +57,7 @@ class Measurements:
 
     def request_done(self, path: str, response: Response | None, seconds: float) -> None:
         """Record a request, whatever its outcome. response: None if it failed."""
-        is_login = "auth/" in path and _LOGIN.search(path)
+        is_login = "auth/" in path and _LOGIN.search(f"/{path}".partition("/auth/")[2])
         (self.logins if is_login else self.requests).observe(seconds)
         if response is None or "auth/token/renew" in path:
             return

@@ -30,6 +30,14 @@ async def test_logins_are_timed_apart_from_other_requests_even_if_they_fail() ->
     assert (count(measured.requests), count(measured.logins), count(measured.token_creations)) == (2, 2, 1)
 
 
+async def test_an_overlong_path_is_rejected_and_counted_without_blocking_the_node() -> None:
+    """A search in quadratic time would take an hour."""
+    node, measured = await start()
+    with pytest.raises(HoldfastError):
+        await node.ask("update", "auth/" * 500_000 + "x", {}, token="")
+    assert (count(measured.requests), count(measured.logins)) == (1, 0)
+
+
 async def test_each_read_counts_once_on_every_path() -> None:
     node, measured = await start(RecordingAuditDevice())
     await node.ask("update", "secret/data/a", SECRET)
