@@ -94,6 +94,7 @@ class StartedHoldfast(Holdfast):
         vault_mode: bool = False,
         launcher: Sequence[str] = (),
         network: Network | None = None,
+        usage_interval_s: int | None = None,
     ) -> None:
         """Start the nodes, from the commit `ref` if it is given.
 
@@ -101,6 +102,7 @@ class StartedHoldfast(Holdfast):
         python: the interpreter of the nodes, if it is not this one.
         plugin: a binary plugin to install in the plugin directory.
         launcher: the interpreter's first arguments, before those that run a node.
+        usage_interval_s: the pause between updates of the usage gauges, if it is not the default.
         """
         name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
         name += f"+{Path(python).name}" if python else ""
@@ -117,6 +119,8 @@ class StartedHoldfast(Holdfast):
         settings: dict[str, object] = {"workers": workers} if workers else {}
         if vault_mode:
             settings["vault_mode"] = True
+        if usage_interval_s is not None:
+            settings["telemetry"] = {"usage_interval": usage_interval_s}
         if plugin:
             settings |= {**install_plugin(plugin, folder), "plugin_allow_node_user": True}
         if settings:

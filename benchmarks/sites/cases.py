@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import re
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -112,9 +113,6 @@ def revocation(site: Deployment) -> Iterator[Row]:
     root = cluster.root_token
     count = site.fleet.size.tokens * 2 // 5
 
-    def count_tokens() -> int:
-        return len(cluster.read("auth/token/accessors?list=true")["data"]["keys"])
-
     with site.without_distance():
         path = _mount_leases(cluster, "leaked", 3600)
         cluster.write("sys/policies/acl/leaked", {"policy": f'path "{path}" {{ capabilities = ["update"] }}'})
@@ -124,11 +122,12 @@ def revocation(site: Deployment) -> Iterator[Row]:
         if not leases <= _list_leases(cluster, path):
             raise ServerError(f"{cluster.name} does not list the leases that it issued")
         cluster.write("sys/auth/unused", {"type": "approle"})
-        live = count_tokens()
+        live = _count_accessors(cluster)
         cluster.send_all([build_request("auth/token/create-orphan", root, {"policies": [NAME], "ttl": "1s"})] * count)
+    created_at = time.time()
     time.sleep(1)
     cluster.send_all([replace(build_request("sys/auth/unused", root), method=b"DELETE")])  # starts Holdfast's sweep
-    _wait(lambda: count_tokens() <= live + count // 10, "expired tokens remained", pause_s=2)
+    _wait(lambda: _stores_at_most(cluster, live + count // 10, created_at), "expired tokens remained", pause_s=2)
     began_s = time.monotonic()
     cluster.send_all([build_request("auth/token/revoke", root, {"token": token}) for token in tokens])
     _wait(lambda: not leases & _list_leases(cluster, path), "the leases of revoked tokens remained", pause_s=0.1)
@@ -194,6 +193,21 @@ def _list_leases(cluster: HttpCluster, path: str) -> set[str]:
 
 def _lease_name(response: bytes) -> str:
     return str(json.loads(response)["lease_id"]).rpartition("/")[2]
+
+
+def _count_accessors(cluster: HttpCluster) -> int:
+    return len(cluster.read("auth/token/accessors?list=true")["data"]["keys"])
+
+
+def _stores_at_most(cluster: HttpCluster, tokens: int, since: float) -> bool:
+    """Return whether a count that began after a Unix time found at most this many tokens, including expired ones."""
+    if cluster.kind == "vault":
+        return _count_accessors(cluster) <= tokens
+    # Holdfast's list omits a token as soon as it expires.
+    page = cluster.send_all([build_request("sys/metrics?format=prometheus", cluster.root_token)])[0].decode()
+    gauges = {name: float(value) for name, value in re.findall(r"^holdfast_(\w+) (\S+)$", page, re.MULTILINE)}
+    began_at = gauges.get("usage_timestamp_seconds", 0) - gauges.get("usage_duration_seconds", 0)
+    return began_at > since and gauges["tokens"] <= tokens
 
 
 def _wait(is_done: Callable[[], bool], problem: str, *, pause_s: float = 0.5, limit_s: float = WAIT_S_MAX) -> None:

@@ -30,6 +30,9 @@ from holdfast.benchmarks.wire.contract import ConnectionLost
 ROUND_TRIP_MS = 70.0
 SECONDS = 3.0
 
+_USAGE_INTERVAL_S = 5
+"""The case `revocation` learns from a usage gauge that the sweep has ended."""
+
 _TOKENS_PER_POLICY = 150
 _SECRETS_PER_POLICY = 19
 """With the secret that all share, an instance watches twenty."""
@@ -126,7 +129,7 @@ def _start(runner: Runner, spec: Spec, network: Network) -> HttpCluster:
         if spec.kind == "vault":
             return HttpCluster(runner.start(partial(StartedVault, nodes=NODES, bulk_load=True, network=network)))
         create = partial(StartedHoldfast, nodes=NODES, ref=spec.commit, bulk_load=True, network=network)
-        return HttpCluster(runner.start(partial(create, vault_mode=True)))
+        return HttpCluster(runner.start(partial(create, vault_mode=True, usage_interval_s=_USAGE_INTERVAL_S)))
 
 
 def _load(cluster: HttpCluster, size: FleetSize, identities: Identities) -> Fleet:
