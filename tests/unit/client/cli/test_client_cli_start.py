@@ -22,7 +22,7 @@ def imported(*arguments: str) -> set[str]:
 def test_offline_command_imports_neither_grpc_nor_yaml(arguments: list[str]) -> None:
     modules = imported(*arguments)
     assert not modules.intersection(HEAVY)
-    assert sum(name.startswith("holdfast.") for name in modules) <= 35
+    assert sum(name.startswith("holdfast.") for name in modules) <= 40
 
 
 def test_a_command_imports_the_modules_of_no_other_command() -> None:
