@@ -143,6 +143,12 @@ class Difference(enum.Enum):
         "has only `-mode=ca`, which is the default, and `monitor` fails there. Neither prints its request",
         Scope.NOWHERE,
     )
+    LOGIN_PARAMETERS = Behaviors(
+        "`login` parameters",
+        "takes `mount=`, ignores unknown parameters, and reads `VAULT_LDAP_PASSWORD`",
+        "takes `-path`, rejects unknown parameters, and needs `password=` or a terminal",
+        Scope.NOWHERE,
+    )
     WORDING = Behaviors(
         "explanations",
         "has its own help, reports progress, and explains the results of `login`, `init` and `rekey`",

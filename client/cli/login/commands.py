@@ -152,8 +152,8 @@ def _log_in_as_vault(
         vault_output.show_secret(app, wrapped.response, "wrapping_token" if field == "token" else field)
         return
     if (response.auth or {}).get("mfa_requirement"):
-        if not app.interactive:  # a script continues at sys/mfa/validate
-            vault_output.show_secret(app, response, field)
+        if not app.interactive:  # a script continues at sys/mfa/validate. There is no token for `field` to select
+            vault_output.show_secret(app, response)
             return
         response = app.vault_client(token="", wrap_ttl_s=0).logged_in(response, _prompt_passcode)
     if not (token := (response.auth or {}).get("client_token")):

@@ -154,7 +154,7 @@ class VaultClient:
             content = _read_all(response)
         body = _parse_object(content)
         has_result = bool(body and (body.get("data") or body.get("warnings")))  # such as a deleted version
-        if response.status >= 300 and not (response.status == 404 and has_result and request.is_read):
+        if _has_failed(request, response) and not (response.status == 404 and has_result and request.is_read):
             raise _error_of(request, url, response, content)
         if body is None:
             raise errors.HoldfastError("the response is not a JSON object. To print it, use `read -format=raw`.")
@@ -166,7 +166,7 @@ class VaultClient:
     def download(self, request: Request, write: Callable[[bytes], object]) -> None:
         """Send a request, and pass the body of its response to `write`, in parts."""
         with self._open(request) as (response, url):
-            if response.status >= 300:
+            if _has_failed(request, response):
                 raise _error_of(request, url, response, _read_all(response))
             while part := _read(response, _CHUNK_BYTES):
                 write(part)
@@ -309,6 +309,11 @@ def _follow(address: Address, target: str, location: str) -> tuple[Address, str]
     origin = parse_vault_address(f"{parts.scheme}://{parts.netloc}").origin
     following = address if origin == address.origin else Address(origin)
     return following, f"{parts.path}?{parts.query}" if parts.query else parts.path
+
+
+def _has_failed(request: Request, response: http.client.HTTPResponse) -> bool:
+    """Return whether the status is that of an error. For sys/health, 429 only reports a standby node."""
+    return response.status >= 300 and not (response.status == 429 and request.path.strip("/") == "sys/health")
 
 
 def _is_retryable(request: Request, response: http.client.HTTPResponse) -> bool:

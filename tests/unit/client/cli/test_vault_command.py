@@ -53,6 +53,13 @@ class Recorder(BaseHTTPRequestHandler):
 
     do_PUT = do_GET  # noqa: N815
 
+    def do_CONNECT(self) -> None:
+        """Act as a proxy, and as the server behind it."""
+        self.server.requests.append((self.command, self.path, self.headers))
+        self.send_response_only(200)
+        self.end_headers()
+        self.close_connection = False
+
 
 @contextlib.contextmanager
 def serving(server: Any) -> Iterator[Any]:
@@ -207,6 +214,26 @@ def test_monitor_exits_with_1_after_an_error(vault: Vault, server: Any) -> None:
     server.replies = [Reply(403, (("X-Holdfast-Error", "reason=PERMISSION_DENIED"),), b'{"errors": ["denied"]}')]
     result = vault("monitor")
     assert (result.code, "denied" in result.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "code"), [("read -field=standby sys/health", 0), ("read -format=raw sys/health", 0), ("read kv/a", 2)]
+)
+def test_status_429_is_an_error_except_for_a_standbys_health(vault: Vault, server: Any, line: str, code: int) -> None:
+    server.replies = [Reply(429, body=b'{"standby": true}')]
+    result = vault(line)
+    assert (result.code, "true" in result.out) == (code, code == 0)
+
+
+def test_login_prints_its_mfa_request_instead_of_an_empty_token(vault: Vault, server: Any) -> None:
+    auth = {"client_token": "", "mfa_requirement": {"mfa_request_id": "pending", "mfa_constraints": {}}}
+    server.replies = [Reply(200, body=json.dumps({"request_id": "r", "auth": auth}).encode())]
+    assert "pending" in vault("login -token-only -method=userpass username=amy password=long").out
+
+
+def test_request_passes_through_a_proxy(vault: Vault, server: Any) -> None:
+    assert vault("read -field=a kv/a", VAULT_ADDR="http://vault.invalid", VAULT_PROXY_ADDR=server.url).out == "b"
+    assert [request[:2] for request in server.requests] == [("CONNECT", "vault.invalid:80"), ("GET", "/v1/kv/a")]
 
 
 def test_migrate_is_absent(vault: Vault) -> None:
