@@ -439,7 +439,7 @@ print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
 @pytest.mark.exhaustive
 @pytest.mark.timeout(1200)
 def test_10_000_secrets_need_bounded_memory() -> None:
-    """The document has 80 MB, and which a command that kept the values would need in addition to the plans."""
+    """The values have 80 MB, so a command that kept them would exceed the limit."""
     with Path("in.json").open("w") as file:
         entries = (Entry(f"f{n // 100:02}/s{n:04}", {"k": f"{n:08}" * 1000}) for n in range(10_000))
         file.writelines(format_document(entries, "json"))
