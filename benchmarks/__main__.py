@@ -15,6 +15,7 @@ from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.events import events
 from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.isolation.command import isolation
+from holdfast.benchmarks.notifications import notifications
 from holdfast.benchmarks.overload import overload
 from holdfast.benchmarks.replay.command import replay
 from holdfast.benchmarks.replication import replication
@@ -42,6 +43,7 @@ def main() -> None:
       holdfast-bench browse
       holdfast-bench requests
       holdfast-bench events
+      holdfast-bench notifications
       holdfast-bench agent
       holdfast-bench stalls
       holdfast-bench isolation
@@ -65,6 +67,7 @@ main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
 main.add_command(events)
+main.add_command(notifications)
 main.add_command(agent)
 main.add_command(stalls)
 main.add_command(isolation)

@@ -193,6 +193,14 @@ tests:
       - *quiet
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastPeriodicWorkSkipped"}', value: 1}]}
 
+  - name: the receiver of a subscription is dead
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_notification_subscriptions{job="h", state="failing"}', values: "0x9 1x30"}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastNotificationsFailing"}', value: 1}]}
+
   - name: a secret nears its version limit
     interval: 1m
     input_series:

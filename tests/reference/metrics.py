@@ -34,6 +34,9 @@ class Placeholder(float):
     def __call__(self, *_: Any) -> Self:
         return self
 
+    def __getitem__(self, _key: object) -> Self:
+        return self
+
     def __iter__(self) -> Iterator[Any]:
         return iter(())
 

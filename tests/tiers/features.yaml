@@ -59,6 +59,7 @@ access control:
   OIDC provider: integration/core/test_mfa_agent_oidc_control_groups.py::test_oidc_provider_works_with_standard_client
   namespaces: integration/core/test_namespaces.py
   network rules: integration/core/test_network_rules.py
+  notifications: integration/core/test_notifications.py::test_command_manages_tests_and_rotates_a_subscription
   rate limits: integration/core/test_quotas.py
   lease quotas: integration/core/test_lease_quotas.py
   leases: integration/core/test_leases.py::test_leases_survive_node_kills_and_expire_on_time

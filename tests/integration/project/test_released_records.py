@@ -19,9 +19,18 @@ from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow
 
+_NOTIFICATIONS = "`NotificationsEngine` and `Notifier` check the level"
+
 GATED: dict[str, str] = {
     "cluster.replication.unsent:UnsentPart.created": "`DeletionJournal._find_created` journals nothing below level 7",
     "core.network.rules:NetworkRule.created": "the handler and the merge rule check the level",
+    "core.notifications.records:AnnouncedItem": _NOTIFICATIONS,
+    "core.notifications.records:AttentionItem": _NOTIFICATIONS,
+    "core.notifications.records:Destinations": _NOTIFICATIONS,
+    "core.notifications.records:Message": _NOTIFICATIONS,
+    "core.notifications.records:Position": _NOTIFICATIONS,
+    "core.notifications.records:Progress": _NOTIFICATIONS,
+    "core.notifications.records:Subscription": _NOTIFICATIONS,
     "engines.kv.secret:Move": "`records.with_timeline`",
     "engines.kv.secret:Secret.moves": "`records.with_timeline`",
     "engines.kv.secret:Secret.moves_since": "`records.with_timeline`",
