@@ -63,7 +63,7 @@ class Notifications:
         try:
             return dict((self._logical.list(_SUBSCRIPTIONS).data or {}).get("key_info", {}))
         except NotFound as error:
-            if error.details.items() >= NO_ROUTE.items():  # a missing namespace, or an older release
+            if error.details.get("missing") == "route":  # a missing namespace, or an older release
                 raise
             return {}
 

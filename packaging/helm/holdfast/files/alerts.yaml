@@ -340,6 +340,13 @@ groups:
         annotations:
           summary: "A renewal, rotation, purge or tidy keeps failing. Run holdfast operator attention."
           runbook: docs/operations/attention.md#skipped-work
+      - alert: HoldfastNotificationsFailing
+        expr: max by (job) (holdfast_notification_subscriptions{state="failing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A subscription's messages do not arrive. Run holdfast operator attention."
+          runbook: docs/operations/notifications.md#a-receiver-fails
       - alert: HoldfastRestoreNotRepaired
         expr: max by (job) (holdfast_attention_items{reason="restored"}) > 0
         for: 15m
