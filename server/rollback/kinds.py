@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.common.content_digest import changed_fields
+from holdfast.common.extended_key_usages import is_restricted_only_in_holdfast, normalize_usage
 from holdfast.common.migration import kinds as catalog
 from holdfast.core.mounts import table
 from holdfast.server.rollback import plugins
@@ -96,6 +97,13 @@ def _convert_aws_role(read: Data) -> Data:
 
 def _convert_radius(read: Data) -> Data:
     return read | {"unregistered_user_policies": ",".join(read.get("unregistered_user_policies") or ())}
+
+
+def _respell_usages(role: Data) -> Data:
+    """Use Vault's names if it would ignore all extended key usages, and so issue certificates for every purpose."""
+    if not is_restricted_only_in_holdfast(role):
+        return role
+    return role | {"ext_key_usage": [normalize_usage(name) for name in role["ext_key_usage"]]}
 
 
 def _with_delays_in_seconds(read: Data) -> Data:
@@ -200,7 +208,7 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
     **{f"pki/config/{name}": {"record": ""} for name in ("cluster", "urls", "auto-tidy")},
     "pki/config/crl": {"record": "", "ignored": frozenset({"max_staleness"})},
     "pki/config/acme": {"record": "", "ignored": frozenset({"allowed_addresses"}), "switch": "enabled"},
-    "pki/roles/": {"ignored": frozenset({"subject_order", "allow_token_displayname"})},
+    "pki/roles/": {"ignored": frozenset({"subject_order", "allow_token_displayname"}), "respell": _respell_usages},
     "rabbitmq/roles/": {"convert": _as_json("vhosts", "vhost_topics")},
     "ssh/config/zeroaddress": {"record": ""},
     "sys/quotas/rate-limit/": {

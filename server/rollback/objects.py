@@ -43,6 +43,8 @@ class Kind:
     """An update leaves the credentials that it omits as they are."""
     convert: Callable[[Data], Data] = dict
     """Turns what a read returns into the parameters of a write."""
+    respell: Callable[[Data], Data] = dict
+    """Replaces the values in Holdfast's read that mean something else in Vault. They then count as changed."""
     listing: str = ""
     """The path that lists the folder, if it is not `path`."""
     record: str = ""
@@ -127,7 +129,8 @@ async def carry_object(area: Area, kind: Kind, name: str = "", *, whole: bool = 
             area.report_left_out(kind.name, path)
             return
         digests = None if whole else await _find_baseline(area, kind, path)
-        await _Merge(area, kind, path, fields, digests, stored=area.run.translate(stored), current=current).apply()
+        stored = kind.respell(area.run.translate(stored))
+        await _Merge(area, kind, path, fields, digests, stored=stored, current=current).apply()
 
 
 async def _find_baseline(area: Area, kind: Kind, path: str) -> str | None:

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import requests
+from cryptography import x509
 from support.processes.running import running_cluster
 from support.vault.rollbacks import SavedCluster
 from support.vault.vault_snapshots import Api, RaftVault, raft_vault
@@ -93,6 +94,8 @@ def fill(cluster: Api) -> None:
     for name, parameters in ROLES.items():
         cluster.write(f"pki/roles/{name}", allow_any_name=True, key_type="ec", ttl="1h", **parameters)
     cluster.write("short/roles/plain", allow_any_name=True, key_type="ec", ttl="1h")
+    usages = {"server_flag": False, "client_flag": False, "ext_key_usage": "client_auth"}
+    cluster.write("pki/roles/clients", allow_any_name=True, key_type="ec", ttl="1h", **usages)
     cluster.write("pki/config/crl", max_crl_entries=5)
     urls = {f"{kind}crl_distribution_points": "https://crl.example" for kind in ("", "delta_")}
     cluster.write("pki/issuer/default", **urls)
@@ -144,6 +147,13 @@ def test_roles_without_a_lost_restriction_issue_certificates(returned: Returned)
     vault, _ = returned
     assert [name for name in ROLES if status(vault, "POST", f"pki/issue/{name}") == 200] == list(ROLES)[:3]
     assert vault.list("ssh/roles") == ["anyone"]
+
+
+def test_a_usage_that_vault_would_ignore_still_restricts_certificates(returned: Returned) -> None:
+    issued = returned[0].write("pki/issue/clients", common_name="web.example")["data"]
+    extensions = x509.load_pem_x509_certificate(issued["certificate"].encode()).extensions
+    usages = extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    assert list(usages) == [x509.ExtendedKeyUsageOID.CLIENT_AUTH]
 
 
 def test_a_further_ssh_issuer_is_reported(returned: Returned) -> None:
