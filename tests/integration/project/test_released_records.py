@@ -31,6 +31,7 @@ GATED: dict[str, str] = {
     "core.notifications.records:Position": _NOTIFICATIONS,
     "core.notifications.records:Progress": _NOTIFICATIONS,
     "core.notifications.records:Subscription": _NOTIFICATIONS,
+    "core.plugin.attention:Subject.kind": "the new kind is that of a subscription, which needs level 7",
     "engines.kv.secret:Move": "`records.with_timeline`",
     "engines.kv.secret:Secret.moves": "`records.with_timeline`",
     "engines.kv.secret:Secret.moves_since": "`records.with_timeline`",
