@@ -45,6 +45,7 @@ WITHOUT_SAMPLE = {
     "cubbyhole/{path...}",
     "leasing/gone",  # a plugin for tests
     "sys/join-node",  # the objects of these lists do not end
+    "sys/notifications/subscriptions",
     "sys/plugins/catalog/{kind}",
     "sys/storage/raft/snapshot-auto/config",
     "sys/version-history",

@@ -288,6 +288,7 @@ _SETTINGS = [
     *(read(f"sys/{name}").compared(Comparison.STATE) for name in ("azure-vault", "capacity", "destinations")),
     read("sys/replication/recipients/secret"),
     read("sys/events/subscribe/kv*").optional(),
+    read("sys/notifications/config"),
 ]
 
 _JOINING = [
