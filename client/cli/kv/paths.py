@@ -17,13 +17,17 @@ from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Uni
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
+_READING_COMMANDS = ("kv get", "kv list", "kv metadata get")
+"""They ignore an empty segment, which results from joining a folder and a key with a slash. The others do not, because
+with an unset variable, `secret/$TEAM/db` would change another secret."""
+
 
 def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple[str, str]:
     """Split into the mount and the path under it. Without `mount`, the first path segment is the mount.
 
     Raises LocalError if the path names no secret, unless `whole_mount` allows a bare mount.
     """
-    rest = _clean(path)
+    rest = path.strip("/")
     if not mount.strip("/"):
         mount, _, rest = rest.partition("/")
     if not mount.strip("/") or not (rest or whole_mount):
@@ -33,11 +37,6 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
             field="path",
         )
     return mount.strip("/"), rest
-
-
-def _clean(path: str) -> str:
-    """Remove empty segments, which result from joining a folder and a key with a slash."""
-    return re.sub("/+", "/", path).strip("/")
 
 
 @dataclass(frozen=True)
@@ -70,8 +69,10 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     guess, because a version 1 mount would store a request for version 2 as it is.
     """
     is_vault = app.follows(Difference.REQUESTS)
+    if is_vault or app.command in _READING_COMMANDS:
+        path = re.sub("/+", "/", path)
     guess = SecretLocation(*mount_and_path(mount, path, whole_mount=whole_mount))
-    whole = f"{mount.strip('/')}/{_clean(path)}".strip("/") if mount.strip("/") else guess.path
+    whole = f"{mount.strip('/')}/{path.strip('/')}".strip("/") if mount.strip("/") else guess.path
     try:
         with app.preparing(client) as reading:
             response = reading.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or whole}").data or {}
@@ -89,7 +90,7 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
         return guess
     name = whole.removeprefix(mount_path).strip("/")
     if is_vault and mount.strip("/"):
-        name = _clean(path)  # Vault's command drops a folder in -mount
+        name = path.strip("/")  # Vault's command drops a folder in -mount
     if not name and not whole_mount:
         raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
     version = (response.get("options") or {}).get("version")

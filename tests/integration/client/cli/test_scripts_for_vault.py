@@ -116,6 +116,16 @@ def test_unversioned_secret_is_read_as_in_vault(either: Command, tmp_path: Path)
         assert f"No value found at {mount}/none" in either(f"{command} {mount}/none", code=2).err
 
 
+@pytest.mark.parametrize("line", ["put {} a=other", "delete {}", "destroy -versions=1 {}", "metadata delete {}"])
+def test_holdfast_changes_nothing_at_a_path_with_an_empty_segment(holdfast: Command, tmp_path: Path, line: str) -> None:
+    mount = tmp_path.name
+    holdfast(f"secrets enable -path={mount} kv-v2")
+    holdfast(f"kv put {mount}/app/db a=b")
+    for path in (f"{mount}//app/db", f"{mount}/app//db"):
+        assert "//" in holdfast(f"kv {line.format(path)}", code=2).err
+        assert holdfast(f"kv get -field=a {path}").out == "b"
+
+
 def test_second_init_has_vaults_phrase(either: Command) -> None:
     assert "Vault is already initialized" in either("operator init", code=2).err
 
