@@ -34,7 +34,6 @@ ALTERNATIVES = {
     "version-history": "Run `holdfast read sys/version-history`.",
     # Likely guesses
     "backup": "Run `holdfast operator raft snapshot save FILE`.",
-    "kv import": "Store a .env, JSON or YAML file with `holdfast kv put PATH @FILE`.",
     "operator status": "Run `holdfast status`.",
 }
 """Advice by command. It also applies to the subcommands that have none of their own."""
