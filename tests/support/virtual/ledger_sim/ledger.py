@@ -77,7 +77,7 @@ class World(BaseWorld):
         self.accounts = {cluster.name: Accounts(passwords) for cluster in self.clusters}
         """The database of KV's rotators."""
         self.has_rewound_rotation = False
-        """Whether a restore has undone a finished rotation of the KV secret, which the repair then reports."""
+        """Whether a restore has undone a rotation of the KV secret or its pending version, which is reported."""
         database = partial(DatabaseEngine, Connections({PLUGIN: self.database}))
         for cluster in self.clusters:
             cluster.engines = (

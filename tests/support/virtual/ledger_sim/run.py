@@ -46,36 +46,61 @@ async def _run(world: World) -> None:
         await world.check(site)
 
 
+class _Rotation(NamedTuple):
+    finished: str
+    pending: str
+
+
 class _Snapshot(NamedTuple):
     name: str
     file: bytes
     verdicts: dict[Entry, bool]
-    rotating_version: int
-    last_rotated: str
+    rotating_versions: dict[str, int]
+    rotation: _Rotation
 
 
 async def _save(world: World, site: Site, name: str) -> _Snapshot:
     world.trace.add(f"{name} is saved")
     await asyncio.sleep(1)  # its time is in whole seconds, and the order within that second is unknown
-    rotating_version = await _read_rotating_version(site)
-    last_rotated = await _read_last_rotated(site)
+    rotating_versions = await _read_rotating_versions(site)
+    rotation = await _read_rotation(site)
     file = await save(site)
     await asyncio.sleep(1)
     verdicts = {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
-    return _Snapshot(name, file, verdicts, rotating_version, last_rotated)
+    return _Snapshot(name, file, verdicts, rotating_versions, rotation)
 
 
-async def _read_last_rotated(site: Site) -> str:
-    """Return when the KV secret last rotated. A rotation that a failover delayed can finish at any time."""
-    return (await find(site, "secret/rotation/shop")).get("last_rotated", "")
+async def _read_rotation(site: Site) -> _Rotation:
+    """Return the state of the KV secret's rotation. One that a failover delayed can continue at any time."""
+    rotation = await find(site, "secret/rotation/shop")
+    return _Rotation(rotation.get("last_rotated", ""), rotation.get("version_id", ""))
 
 
-async def _read_rotating_version(site: Site) -> int:
-    """Return the latest version of the key that rotates by itself, or 0 if it is deleted."""
+async def _read_rotating_versions(site: Site) -> dict[str, int]:
+    """Return the creation time of each version of the key that rotates by itself."""
     try:
-        return (await read(site, f"transit/keys/{steps.ROTATING_KEY}"))["latest_version"]
+        return (await read(site, f"transit/keys/{steps.ROTATING_KEY}"))["keys"]
     except NotFound:
-        return 0
+        return {}
+
+
+async def _run_restore(world: World, site: Site, snapshot: _Snapshot) -> bool:
+    """Restore a snapshot. Return whether the key rotated by itself between an interrupted attempt and the next."""
+    started = await _read_rotating_versions(site)
+    found = []
+
+    async def attempt() -> None:
+        found.append(await _read_rotating_versions(site))
+        rotation = await _read_rotation(site)
+        if rotation.finished != snapshot.rotation.finished or rotation.pending not in ("", snapshot.rotation.pending):
+            world.has_rewound_rotation = True
+        await restore(site, snapshot.file, skip_safety_copy=True)
+
+    await run_command(world, attempt, site)
+    has_rotated = found[-1] not in (started, snapshot.rotating_versions)
+    if has_rotated:
+        world.trace.add("  the key was overdue, and rotated before the command was repeated")
+    return has_rotated
 
 
 async def _restore_some(world: World, site: Site) -> _Snapshot:
@@ -106,13 +131,11 @@ async def _restore_some(world: World, site: Site) -> _Snapshot:
         if number and world.chance(0.4):
             has_written = True
             await steps.work(world, site, 3)
-        elif number and await _read_rotating_version(site) != snapshots[chosen[number - 1]].rotating_version:
+        elif number and await _read_rotating_versions(site) != snapshots[chosen[number - 1]].rotating_versions:
             world.trace.add("  the restored key was overdue, and has rotated")
             has_written = True
-        if await _read_last_rotated(site) != snapshot.last_rotated:
-            world.has_rewound_rotation = True
         world.trace.add(f"{snapshot.name} is restored")
-        await run_command(world, partial(restore, site, snapshot.file, skip_safety_copy=True), site)
+        has_written |= await _run_restore(world, site, snapshot)
         world.counts["second restores" if number else "restores"] += 1
     if snapshot is copy:
         world.counts["returns"] += 1
