@@ -52,6 +52,8 @@ class MergePlan:
     taken: Sequence[tuple[Step, str]] = ()
     remaining: Sequence[tuple[Step, str]] = ()
     pages: Sequence[Page] = ()
+    disabled: Sequence[str] = ()
+    """`Merge.disabled`, as storage paths."""
 
 
 async def plan_merge(
@@ -90,7 +92,8 @@ async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: 
         return MergePlan(remaining=[(Step.MANUAL, error.message)])
     taken = [(step, detail) for step, detail in merge.proposed if step in context.permitted]
     remaining = [(step, detail) for step, detail in merge.proposed if step not in context.permitted]
-    return MergePlan(taken=taken, remaining=remaining, pages=await _paginate(rule, draft) if taken else ())
+    pages = await _paginate(rule, draft) if taken else ()
+    return MergePlan(taken=taken, remaining=remaining, pages=pages, disabled=list(map(draft.locate, merge.disabled)))
 
 
 async def _paginate(rule: MergeRule, draft: Draft) -> list[Page]:

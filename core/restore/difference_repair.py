@@ -16,6 +16,7 @@ from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.restore.differences import REPLACED, Difference, delete_difference
 from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations
+from holdfast.core.restore.repeated_deletions import DISABLED, RepeatedDeletion, find_repeated_deletion
 from holdfast.core.restore.rewound import note_merged
 from holdfast.core.restore.rotation_holds import hold_path
 from holdfast.storage.transaction import Transaction
@@ -34,6 +35,7 @@ class Evaluation:
     plan: MergePlan
     obstacle: str = ""
     """Why no step can be taken at present."""
+    deletion: RepeatedDeletion | None = None
 
     def to_response(self, digest: str) -> list[dict[str, Any]]:
         """Return one entry for each step that remains."""
@@ -81,7 +83,8 @@ async def evaluate(plugins: Declarations, context: MergeContext, digest: str, tx
     plan = await plan_merge(rule, changed, txn, prefix, context, progress_path=f"{PREFIX}/{REPLACED}/{digest}/progress")
     if difference.is_unordered:
         plan = replace(plan, remaining=[_describe_unordered(step, detail, own_name) for step, detail in plan.remaining])
-    return Evaluation(difference=difference, path=path, kind=rule.kind, plan=plan, obstacle=obstacle)
+    deletion = find_repeated_deletion(rule, difference, changed, plan)
+    return Evaluation(difference=difference, path=path, kind=rule.kind, plan=plan, obstacle=obstacle, deletion=deletion)
 
 
 def _permit_unordered(requested: Collection[Step], *, is_own_name: bool) -> Collection[Step]:
@@ -154,6 +157,8 @@ async def _commit_plan(evaluation: Evaluation, digest: str, commit: Commit) -> b
             return False
         if is_adoption:
             txn.delete(hold_path(difference.mount.prefix, difference.path, digest))
+        if evaluation.deletion is not None:
+            records.save(txn, f"{PREFIX}/{DISABLED}/{digest}", evaluation.deletion)
         if not plan.remaining:
             await delete_difference(txn, digest)
         elif plan.taken:

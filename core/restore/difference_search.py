@@ -25,6 +25,7 @@ from holdfast.core.restore.differences import REPLACED, TOKEN_STORE, Difference,
 from holdfast.core.restore.lineage import Order
 from holdfast.core.restore.past import Past
 from holdfast.core.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
+from holdfast.core.restore.repeated_deletions import DISABLED, RepeatedDeletion
 from holdfast.core.restore.rewound import ADOPTED, MERGED, REWOUND
 from holdfast.core.restore.rotation_holds import HELD, encode_hold, hold_path
 from holdfast.core.tokens import entries, revoked_prefixes, store
@@ -79,6 +80,8 @@ class DifferenceSearch:
     past: Past
     _earlier: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """The open differences of the replaced state, by mount prefix and rule."""
+    _deletions: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
+    """Likewise, the deletions that a repair has repeated by disabling the object."""
 
     async def list_outdated(self) -> list[str]:
         """Return the paths of the snapshot's own differences. The replaced state has those that are still open."""
@@ -88,12 +91,16 @@ class DifferenceSearch:
     async def run(self) -> None:
         """Compare every mount that either state, or an open difference, has."""
         self._earlier = defaultdict(list)
+        self._deletions = defaultdict(list)
         for state in (self.replaced, self.snapshot):
             for scope in (await stored_namespaces(state.begin())).scopes():
                 state.mounts |= {mount.prefix: mount for mount in core_stores(scope)}
         async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DIFFERENCES}"):
             with self.tolerating_errors():
                 await self._load_earlier(digest)
+        async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DISABLED}"):
+            with self.tolerating_errors():
+                await self._load_deletion(digest)
         mounts = {prefix: found[0][0].mount for (prefix, _), found in self._earlier.items()}
         async for mount in paced((mounts | self.replaced.mounts | self.snapshot.mounts).values()):
             for rule in rules_of(self.plugins, mount):
@@ -109,6 +116,16 @@ class DifferenceSearch:
         changed = await difference.load_object(txn, digest)
         if (await self._plan(self.replaced, rule, difference, changed)).remaining:
             self._earlier[difference.mount.prefix, difference.rule_name].append((difference, changed))
+
+    async def _load_deletion(self, digest: str) -> None:
+        txn = self.replaced.begin()
+        deletion = await records.find(txn, f"{PREFIX}/{DISABLED}/{digest}", RepeatedDeletion)
+        if deletion is None or not await deletion.is_in_effect(txn):
+            return
+        difference = deletion.difference
+        key = (difference.mount.prefix, difference.rule_name)
+        if await txn.get(f"{PREFIX}/{DIFFERENCES}/{digest}") is None:  # otherwise that difference has the deletion
+            self._deletions[key].append((difference, deletion.to_object()))
 
     async def _compare(self, mount: MountRef, rule: MergeRule) -> None:
         objects: dict[str, ChangedObject] = {}
@@ -127,16 +144,26 @@ class DifferenceSearch:
         by_name = defaultdict(list)
         for earlier, changed in kept:
             by_name[earlier.name].append((earlier, changed))
+        deleted = set()
+        async for earlier, changed in paced(self._deletions[mount.prefix, rule.owned[0]]):
+            if await self._continue(rule, changes, earlier, changed, objects.get(changed.name)):
+                deleted.add(changed.name)
         async for changed in paced(objects.values()):
             with self.tolerating_errors():
                 if difference := await self._describe(rule, changes, changed, by_name[changed.name]):
-                    await self._keep(rule, difference, changed)
+                    await self._keep(rule, difference, changed, is_retired=changed.name in deleted)
         async for earlier, changed in paced(kept):
-            completed = tuple(step for step in earlier.completed if step is Step.RECOVER)
-            difference = msgspec.structs.replace(earlier, mount=mount, age=earlier.age + 1, completed=completed)
-            if changes.may_undo(changed) and not rule.retires_unforced:
-                difference = difference.as_unordered()
-            await self._keep(rule, difference, await changes.rebase(changed, objects.get(changed.name), rule.bulk))
+            await self._continue(rule, changes, earlier, changed, objects.get(changed.name))
+
+    async def _continue(
+        self, rule: MergeRule, changes: Changes, earlier: Difference, changed: ChangedObject, base: ChangedObject | None
+    ) -> bool:
+        """Keep a difference from an earlier restore, like `_keep`. base: as in `Changes.rebase`."""
+        completed = tuple(step for step in earlier.completed if step is Step.RECOVER)
+        difference = msgspec.structs.replace(earlier, mount=changes.mount, age=earlier.age + 1, completed=completed)
+        if changes.may_undo(changed) and not rule.retires_unforced:
+            difference = difference.as_unordered()
+        return await self._keep(rule, difference, await changes.rebase(changed, base, rule.bulk))
 
     async def _describe(
         self, rule: MergeRule, changes: Changes, changed: ChangedObject, kept: list[tuple[Difference, ChangedObject]]
@@ -161,17 +188,25 @@ class DifferenceSearch:
         plans = [await self._plan(self.snapshot, rule, one, changed) for one in (earliest, latest)]
         return latest if plans[0].remaining == plans[1].remaining else latest.as_unordered()
 
-    async def _keep(self, rule: MergeRule, difference: Difference, changed: ChangedObject) -> None:
+    async def _keep(
+        self, rule: MergeRule, difference: Difference, changed: ChangedObject, *, is_retired: bool = False
+    ) -> bool:
+        """Store a difference if it has a step to take, and return whether it has.
+
+        is_retired: whether another difference retires the whole object.
+        """
         with self.tolerating_errors():
             steps = [step for step, _ in (await self._plan(self.snapshot, rule, difference, changed)).remaining]
-            if not steps:
-                return
+            if all(is_retired and step is Step.RETIRE for step in steps):
+                return False
             if Step.RETIRE in steps and not rule.retires_unforced and self._was_adopted(difference.mount, changed):
                 difference = difference.as_unordered()
             digest, stored = difference.encode(self.snapshot.begin(), changed.records)
             if Step.ADOPT in steps and self.snapshot.prefix_of(difference.mount):
                 stored[hold_path(difference.mount.prefix, difference.path, digest)] = encode_hold(self.now)
             self.add(stored)
+            return True
+        return False
 
     def _was_adopted(self, mount: MountRef, changed: ChangedObject) -> bool:
         """Return whether an object may be disabled only because a repair adopted it so, from the snapshot's history."""

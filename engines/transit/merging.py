@@ -106,6 +106,7 @@ async def _repeat_destruction(merge: Merge, serving: _Stored) -> None:
         disabled = _disabled(serving.key)
         if disabled != serving.key and merge.propose(Step.RETIRE, "the key was deleted"):
             await _save(merge, serving, _Stored(disabled, serving.deletion), {})
+            merge.disabled.add((_DELETED if serving.deletion else _LIVE) + merge.name)
     elif (await rules(merge.serving)).purge_protection:
         merge.propose(Step.MANUAL, _PROTECTED)
     elif merge.propose(Step.RETIRE, "the key was deleted, which also destroys the versions that the primary uses"):
@@ -277,6 +278,7 @@ class _KeyMerge:
         elif after_restore:
             if _usable(self._key) and merge.propose(Step.RETIRE, "the key was deleted"):
                 self._key = _disabled(self._key)
+                merge.disabled.add(_LIVE + merge.name)
         elif self._other_deletion.purged <= merge.context.now and (await rules(merge.serving)).purge_protection:
             merge.propose(Step.MANUAL, _PROTECTED)
         elif merge.propose(Step.RETIRE, "the key was deleted, with a recovery window"):

@@ -98,6 +98,9 @@ async def _merge_pairs(merge: Merge, key: Key, other: Key) -> Key:
     step = Step.ADOPT if common or merge.context.after_restore else Step.CONFIGURE
     if later and merge.propose(step, f"other key pairs have signed ({', '.join(pair.id for pair in later)})"):
         key = replace(key, past=(*later, *key.past))
+    is_stopped = merge.context.after_restore and key.allowed and not other.allowed
+    if is_stopped and merge.propose(Step.RETIRE, "it was disabled, or deleted before an earlier restore"):
+        key = replace(key, allowed=())
     configured = replace(key, **{name: getattr(other, name) for name in _SETTINGS})
     if configured != key and merge.propose(Step.CONFIGURE, "the primary's settings differ, and may be newer"):
         return configured

@@ -96,6 +96,11 @@ class Merge(Histories):
     name: str
     context: MergeContext
     proposed: list[tuple[Step, str]] = field(default_factory=list)
+    disabled: set[str] = field(default_factory=set)
+    """The records that a repair disabled instead of deleting them, if they cannot show that to a further restore.
+
+    The object's changed records outside `bulk` are then retained, so they must have no secret.
+    """
 
     def propose(self, step: Step, detail: str) -> bool:
         """Report a step to the operator, and return whether to take it. `detail` must not contain secrets."""

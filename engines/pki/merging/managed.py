@@ -172,6 +172,7 @@ async def _repeat_deletion(merge: Merge, serving: ManagedCertificate, deleted: M
         disabled = {number: replace(version, enabled=False) for number, version in versions.items()}
         if disabled != versions and merge.propose(Step.RETIRE, "the certificate was deleted"):
             await store.save(view, merge.name, serving, replace(serving, versions=disabled))
+            merge.disabled.add(_FOLDER + merge.name)
         return
     is_final = deleted is None or deleted.purged is None or deleted.purged <= merge.context.now
     if is_final and (await rules(view)).purge_protection:

@@ -1,6 +1,8 @@
 """A second restore compares with the history that clients last wrote, and a rotation waits for the repair."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 from unittest import mock
 
@@ -104,6 +106,84 @@ async def test_return_lists_what_was_written_in_between(site: Site) -> None:
     await encode(site)
     await restore(site, copy)
     assert await listed(site) == [f"adopt {CARD}", "retire transit/keys/adopted", f"retire {KEY}"]
+
+
+async def check_deletion_survives_repairs(site: Site, remove: Callable[[Site], Awaitable[None]]) -> None:
+    await site.write(f"{KEY}/config", exportable=True)
+    await asyncio.sleep(2)
+    snapshot = await save(site)
+    await remove(site)
+    for number in range(3):
+        await restore(site, snapshot)
+        assert (await listed(site)).count(f"retire {KEY}") == 1
+        if number == 2:
+            await site.write(f"{KEY}/rotate")
+        await send_differences(site, retire_revived=True)
+        if await listed(site):
+            await send_differences(site, recover_as="namesake")
+        assert not (await read(site, KEY))["exportable"]
+        assert not (await read(site, "transit/versions/x/latest"))["enabled"]
+
+
+@on_one_node
+async def test_repaired_deletion_still_covers_the_whole_key(site: Site) -> None:
+    await check_deletion_survives_repairs(site, delete_key)
+
+
+@on_one_node
+async def test_repaired_soft_deletion_still_covers_the_whole_key(site: Site) -> None:
+    await site.write(f"{KEY}/config", deletion_allowed=True)
+    await check_deletion_survives_repairs(site, partial(delete, path="transit/versions/x"))
+
+
+@on_one_node
+async def test_repaired_replacement_still_covers_the_whole_key(site: Site) -> None:
+    async def replace_key(site: Site) -> None:
+        await delete_key(site)
+        await site.write(KEY)
+
+    await check_deletion_survives_repairs(site, replace_key)
+
+
+@on_one_node
+async def test_repaired_deletion_of_an_oidc_key_is_repeated(site: Site) -> None:
+    path = "identity/oidc/key/k"
+    await site.write(path, algorithm="EdDSA", allowed_client_ids="*")
+    await asyncio.sleep(2)
+    snapshot = await save(site)
+    await delete(site, path)
+    for _ in range(2):
+        await restore(site, snapshot)
+        await send_differences(site, retire_revived=True)
+        assert not (await read(site, path))["allowed_client_ids"]
+
+
+@on_one_node
+async def test_repaired_deletion_of_a_managed_certificate_covers_a_renewal(site: Site) -> None:
+    path = "pki/managed/certificates/web"
+    policy = {"subject": "CN=web", "key_type": "ec"}
+    await site.write("sys/mounts/pki", type="pki")
+    await site.write(path, **policy)
+    await asyncio.sleep(2)
+    snapshot = await save(site)
+    await delete(site, path)
+    await restore(site, snapshot)
+    await send_differences(site, retire_revived=True)
+    await restore(site, snapshot)
+    await site.write(path, **policy)
+    await send_differences(site, retire_revived=True)
+    assert not (await read(site, f"{path}/2"))["enabled"]
+
+
+@on_one_node
+async def test_repaired_deletion_ends_when_the_key_is_enabled(site: Site) -> None:
+    snapshot = await save(site)
+    await delete_key(site)
+    await restore(site, snapshot)
+    await send_differences(site, retire_revived=True)
+    await site.write("transit/versions/x/1", enabled=True)
+    await restore(site, snapshot)
+    assert await listed(site) == []
 
 
 @on_one_node
