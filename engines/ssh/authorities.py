@@ -39,6 +39,8 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it signs. Its public key is served either way."""
     default_since: datetime | msgspec.UnsetType = msgspec.UNSET
     """Shows after a failover whether an unsent deletion of `ca` meant this key. Stored from feature level 6."""
+    is_provisional: bool | msgspec.UnsetType = msgspec.UNSET
+    """Whether it is the default only because it was the mount's first issuer. Stored from feature level 7."""
 
     @property
     def id(self) -> str:
@@ -52,6 +54,12 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
 async def find_default(view: StorageView) -> Authority | None:
     """Return the default issuer, or None."""
     return await find(view, "ca", Authority)
+
+
+async def has_chosen_default(view: StorageView) -> bool:
+    """Return whether a caller has chosen the default issuer. A provisional one gives way to the first choice."""
+    default = await find_default(view)
+    return default is not None and not default.is_provisional
 
 
 async def load_all(view: StorageView) -> list[Authority]:
@@ -95,10 +103,17 @@ async def store_as_default(view: StorageView, authority: Authority, now: datetim
     """Make an issuer the default, and keep the previous one as another issuer."""
     previous = await find_default(view)
     if previous is not None and previous.public != authority.public:
-        save(view, f"issuers/{previous.id}", previous)
+        save(view, f"issuers/{previous.id}", msgspec.structs.replace(previous, is_provisional=msgspec.UNSET))
     if await view.get(f"issuers/{authority.id}") is not None:
         view.delete(f"issuers/{authority.id}")
-    save(view, "ca", msgspec.structs.replace(authority, default_since=await creation_time(view, now)))
+    since = await creation_time(view, now)
+    save(view, "ca", msgspec.structs.replace(authority, default_since=since, is_provisional=msgspec.UNSET))
+
+
+async def store_as_provisional_default(view: StorageView, authority: Authority, now: datetime) -> None:
+    """Add a mount's first issuer, which is the default until a caller chooses one."""
+    since = await creation_time(view, now)
+    save(view, "ca", msgspec.structs.replace(authority, default_since=since, is_provisional=True))
 
 
 async def delete(view: StorageView, authority: Authority) -> None:

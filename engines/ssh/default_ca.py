@@ -70,7 +70,7 @@ async def public_key(ctx: HandlerContext, view: StorageView) -> Response:
 async def make_authority(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate or import the CA key."""
     data = ctx.data
-    if await view.get("ca") is not None:
+    if await authorities.has_chosen_default(view):
         raise FailedPrecondition(
             "keys are already configured: add another at issuers/import, or delete the CA first, if no server needs"
             " to trust it any more"

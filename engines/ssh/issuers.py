@@ -83,8 +83,10 @@ async def _import(ctx: HandlerContext, view: StorageView) -> Response:
     if existing is None and count >= ISSUERS_MAX:
         raise FailedPrecondition(f"the mount has {ISSUERS_MAX} issuers, which is the limit: delete a retired one")
     authority = existing or await _with_name(view, authority, name)
-    if ctx.data["set_default"] or count == 0:
+    if ctx.data["set_default"]:
         await _make_default(ctx, view, authority)
+    elif count == 0 and await view.feature_level() >= FeatureLevel.V0_8:
+        await authorities.store_as_provisional_default(view, authority, ctx.now)
     else:
         await authorities.store(view, authority)
     warnings = ("an issuer already has this key, and keeps its name",) if existing else ()
@@ -134,7 +136,7 @@ async def _write_default(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _make_default(ctx: HandlerContext, view: StorageView, authority: Authority) -> None:
-    if await authorities.find_default(view):
+    if await authorities.has_chosen_default(view):
         await ctx.authorize(_DELETE, {}, advice="replacing the default issuer counts as deleting config/ca")
     await authorities.store_as_default(view, authority, ctx.now)
 
@@ -185,7 +187,7 @@ _NAME_HELP = "The name of the issuer."
 _SETTINGS = {"issuer_name": Text(_NAME_HELP), "enabled": Boolean("Whether the issuer signs certificates.")}
 _IMPORT = {
     **default_ca.AUTHORITY,
-    "set_default": Boolean("Make it the default issuer at once, as a mount's first issuer always is.", default=False),
+    "set_default": Boolean("Make it the default issuer at once.", default=False),
 }
 _REFERENCE = {"issuer_ref": Capture("The ID or name of the issuer, or default.", ISSUER_REFERENCE)}
 

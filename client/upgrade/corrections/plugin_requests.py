@@ -5,9 +5,9 @@ from holdfast.client.upgrade.corrections.declaration import Correction, Differen
 CORRECTIONS = (
     Correction(
         area="first SSH issuer",
-        change="The first issuer that `issuers/import` adds to an `ssh` mount becomes the default, as in OpenBao."
-        " `config/ca` then rejects another CA",
-        action="Write `config/ca` before you import further issuers, or choose the default at `config/issuers`",
+        change="From feature level 7, the first issuer that `issuers/import` adds to an `ssh` mount is the default, as"
+        " in OpenBao, until you choose one",
+        action="",
         reason="Vault",
         wider_access="The mount's roles without an `issuer_ref` sign with that issuer, where they failed",
         check="your scripts",

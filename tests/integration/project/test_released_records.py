@@ -35,6 +35,7 @@ GATED: dict[str, str] = {
     "engines.kv.secret:Move": "`records.with_timeline`",
     "engines.kv.secret:Secret.moves": "`records.with_timeline`",
     "engines.kv.secret:Secret.moves_since": "`records.with_timeline`",
+    "engines.ssh.authorities:Authority.is_provisional": "`issuers._import` checks the level",
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 

@@ -139,3 +139,26 @@ async def test_first_issuer_becomes_the_default():
     await node.ask("update", "ssh/issuers/import/third", KEY)
     with pytest.raises(InvalidArgument, match="no default issuer"):
         await signer(node)
+
+
+async def test_config_ca_replaces_a_default_that_nobody_chose_but_only_once():
+    node = await two_issuers()
+    await node.ask("delete", "ssh/config/ca")
+    await node.ask("update", "ssh/issuers/import/first", KEY)
+    await node.ask("update", "ssh/config/ca", KEY)
+    assert await signer(node) == [""]
+    with pytest.raises(FailedPrecondition, match="already configured"):
+        await node.ask("update", "ssh/config/ca", KEY)
+    await node.ask("update", "ssh/config/issuers", {"default": "first"})
+    assert await signer(node) == ["first"]
+    with pytest.raises(FailedPrecondition, match="already configured"):
+        await node.ask("update", "ssh/config/ca", KEY)
+
+
+async def test_first_issuer_is_no_default_below_level_7():
+    node = await two_issuers()
+    await node.ask("delete", "ssh/config/ca")
+    await set_level(node, FeatureLevel.V0_7)
+    await node.ask("update", "ssh/issuers/import/first", KEY)
+    with pytest.raises(InvalidArgument, match="no default issuer"):
+        await signer(node)
