@@ -1,14 +1,16 @@
 /** Ctrl-K: go to any page, or to a secret in any mount. */
-import { CornerDownLeft, Database, KeyRound, Search } from "lucide";
+import { CornerDownLeft, Database, KeyRound, Search, UserPlus, Users } from "lucide";
 import { useLayoutEffect, useState } from "preact/hooks";
 import { readGrants } from "../api/access";
 import { useQuery } from "../api/query";
 import { Button, Dialog } from "../components";
 import { type Choice, Picker } from "../components/Picker";
+import { matchesFilter } from "../lib/text";
+import { useMounts } from "../screens/mounts/mounts";
 import { searchRoots } from "../screens/secrets/granted";
 import { listMounts, screenOf, storesSecrets } from "../screens/secrets/kv";
 import { useSearch } from "../screens/secrets/search";
-import { confirmLeaving, href, navigate } from "./router";
+import { confirmLeaving, href, navigate, type Query } from "./router";
 import type { Section } from "./section";
 
 const SECRETS_MAX = 20;
@@ -43,21 +45,32 @@ function Palette({ sections, onClose }: { sections: Section[]; onClose: () => vo
   const [text, setText] = useState("");
   const typed = text.trim();
   const mounts = useQuery(listMounts, []).data ?? [];
+  const userMounts = useMounts("auth").data?.filter(({ type }) => type === "userpass") ?? [];
   const grants = useQuery(readGrants, []).data ?? [];
   const roots = mounts.filter((mount) => mount.type === "kv").flatMap((mount) => searchRoots(mount, grants));
   const search = useSearch(roots, typed, SECRETS_MAX);
 
-  const goTo = (path: string) => () => {
+  const goTo = (path: string, query?: Query) => () => {
     onClose();
-    if (confirmLeaving()) navigate(href(path));
+    if (confirmLeaving()) navigate(href(path, query));
   };
-  const places: Choice[] = [
+  const places: (Choice & { keywords?: string })[] = [
     ...sections
       .flatMap((section) => [section, ...(section.pages ?? [])])
-      .map(({ title, icon, path }) => ({ label: title, icon, note: "Page", choose: goTo(path) })),
+      .map(({ title, icon, path, keywords }) => ({ label: title, icon, keywords, note: "Page", choose: goTo(path) })),
+    ...userMounts.flatMap(({ name }) => {
+      const path = `/auth-methods/${name}`;
+      const note = `auth/${name}/`;
+      return [
+        { label: "Users", icon: Users, note, choose: goTo(path, { view: "users" }) },
+        { label: "Add a user", icon: UserPlus, note, choose: goTo(path, { view: "users", action: "create" }) },
+      ];
+    }),
     ...mounts.map((mount) => ({ label: mount.path, icon: Database, note: "Mount", choose: goTo(screenOf(mount)) })),
   ];
-  const choices = places.filter(({ label }) => label.toLowerCase().includes(typed.toLowerCase())).slice(0, 30);
+  const named = places.filter(({ label }) => matchesFilter(typed, label));
+  const related = places.filter(({ keywords = "" }) => matchesFilter(typed, keywords));
+  const choices: Choice[] = [...new Set([...named, ...related])].slice(0, 30);
   if (mounts.some((mount) => storesSecrets(mount) && typed.startsWith(mount.path) && typed !== mount.path)) {
     choices.push({ label: typed, icon: CornerDownLeft, note: "Open this path", choose: goTo(`/secrets/${typed}`) });
   }

@@ -11,8 +11,10 @@ export interface Section {
   /** The first screen. The entry is highlighted for every path under it. */
   path: string;
   routes: Route[];
+  /** Other words by which the search finds it. */
+  keywords?: string;
   /** Further screens that the search offers. */
-  pages?: Pick<Section, "title" | "icon" | "path">[];
+  pages?: Pick<Section, "title" | "icon" | "path" | "keywords">[];
   /** API path prefixes. The entry is hidden if the token's policies grant nothing under any of them. */
   needs?: string[];
 }

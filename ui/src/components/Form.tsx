@@ -169,6 +169,22 @@ export function Select<T extends string>(
   );
 }
 
+export function FileField(props: Omit<FieldProps<File | undefined>, "value">) {
+  const { control, wrap } = useField({ ...props, value: undefined });
+  return wrap(
+    <input
+      {...control}
+      type="file"
+      onClick={(event) => {
+        event.currentTarget.value = ""; // or choosing the same file after a correction would not read it again
+        props.onChange(undefined);
+      }}
+      onCancel={(event) => event.stopPropagation() /* closing the file picker must not close a dialog */}
+      onChange={(event) => props.onChange(event.currentTarget.files?.[0])}
+    />,
+  );
+}
+
 export function Checkbox(props: FieldProps<boolean>) {
   const { control, wrap } = useField(props);
   return wrap(

@@ -4,6 +4,7 @@ import "./audit/audit.css";
 import "./cluster/cluster.css";
 import "./policies/policies.css";
 import {
+  Archive,
   BellRing,
   Blocks,
   FileBadge,
@@ -67,6 +68,10 @@ export const adminSections: Section[] = [
     group: "Access",
     path: "/policies",
     needs: ["sys/policies/acl", "sys/why-denied", "sys/access-analysis/path"],
+    pages: [
+      { title: "Why denied", icon: ShieldCheck, path: "/policies/why-denied" },
+      { title: "Who has access", icon: ShieldCheck, path: "/policies/who" },
+    ],
     routes: [
       { pattern: "/policies", component: PolicyList },
       { pattern: "/policies/new", component: NewPolicy },
@@ -82,12 +87,23 @@ export const adminSections: Section[] = [
     needs: ["sys/control-group/"],
     ...single("/approvals", Approvals),
   },
-  { title: "Auth methods", icon: Fingerprint, group: "Access", path: "/auth-methods", routes: mountRoutes("auth") },
+  {
+    title: "Auth methods",
+    icon: Fingerprint,
+    group: "Access",
+    path: "/auth-methods",
+    keywords: "users, logins, single sign-on, SSO",
+    routes: mountRoutes("auth"),
+  },
   {
     title: "Identity",
     icon: Users,
     group: "Access",
     path: "/identity",
+    pages: [
+      { title: "Entities", icon: Users, path: "/identity/entities", keywords: "users" },
+      { title: "Groups", icon: Users, path: "/identity/groups", keywords: "teams" },
+    ],
     // The default policy reads the token's own entity, so this asks for a rule that covers any ID.
     needs: ["identity/entity/id/*", "identity/group/"],
     routes: [
@@ -118,6 +134,7 @@ export const adminSections: Section[] = [
     group: "Operations",
     path: "/audit",
     needs: ["sys/audit-search", "sys/access-analysis/token"],
+    pages: [{ title: "Investigate a token", icon: ScrollText, path: "/audit/token" }],
     routes: [
       { pattern: "/audit", component: AuditLog },
       { pattern: "/audit/token", component: TokenInvestigation },
@@ -128,6 +145,11 @@ export const adminSections: Section[] = [
     icon: Network,
     group: "Operations",
     path: "/cluster",
+    keywords: "members, nodes, leader",
+    pages: [
+      { title: "Replication", icon: Network, path: "/cluster/replication", keywords: "disaster recovery, failover" },
+      { title: "Snapshots", icon: Archive, path: "/cluster/snapshots", keywords: "backups, back up, restore" },
+    ],
     routes: [
       { pattern: "/cluster", component: Overview, public: true },
       { pattern: "/cluster/replication", component: Replication, public: true },

@@ -7,6 +7,7 @@ const ITEMS_MAX = 1000;
 const REASONS = {
   not_revoked: { tone: "danger", label: "Not revoked" },
   not_rotated: { tone: "danger", label: "Not rotated" },
+  not_delivered: { tone: "danger", label: "Not delivered" },
   expired: { tone: "danger", label: "Expired" },
   expiring: { tone: "warning", label: "Expiring" },
   fallback: { tone: "danger", label: "Fallback in use" },

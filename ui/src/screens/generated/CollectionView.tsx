@@ -45,6 +45,8 @@ interface ViewProps {
   /** The screen's path, and the query parameters that select this collection. */
   to: string;
   query: Query;
+  /** Replaces the general wording of a new item's form, and its choice of the first fields. */
+  newItem?: { title: string; first: string[] };
 }
 
 const open = (item: string, action = "") => setQuery({ item, action }, { replace: false });
@@ -81,7 +83,7 @@ export function CollectionView(props: ViewProps) {
   );
 }
 
-function ItemList({ mount, collection: { list, item }, to, query, folder }: ViewProps & { folder: string }) {
+function ItemList({ mount, collection: { list, item }, to, query, folder, newItem }: ViewProps & { folder: string }) {
   const path = `${fillPath(mount, list)}/${folder}`;
   const names = useQuery((signal) => api.list<Record<string, unknown>>(path, { signal }), [path]);
   const [filter, setFilter] = useState("");
@@ -89,7 +91,7 @@ function ItemList({ mount, collection: { list, item }, to, query, folder }: View
   const creation = creationOf({ list, item });
   const link = (
     <LinkButton variant="primary" icon={Plus} to={to} query={{ ...query, action: "create" }}>
-      Create
+      {newItem?.title ?? "Create"}
     </LinkButton>
   );
   const create = creation?.idField ? (
@@ -152,6 +154,7 @@ function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name:
   const path = fillPath(props.mount, item, [name.trim()]);
   const listPath = fillPath(props.mount, list);
   const fields = props.operation.fields.filter((field) => field.name !== item.captures[0]?.name);
+  const { newItem } = props;
   const { idField } = props.operation;
   if (idField) {
     return (
@@ -166,8 +169,9 @@ function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name:
     );
   }
   return (
-    <Card title={`Create in ${listPath}/`} description={item.description}>
+    <Card title={newItem?.title ?? `Create in ${listPath}/`} description={newItem ? undefined : item.description}>
       <ObjectForm
+        first={newItem?.first}
         path={path}
         operation={{ ...props.operation, fields }}
         check={async () => {

@@ -95,10 +95,13 @@ interface FieldsProps {
   edits: Edits;
   onChange: (edits: Edits) => void;
   keepsOmitted?: boolean;
+  /** The names of the fields to show before "More options". By default, the declarations decide. */
+  first?: string[];
 }
 
-export function Fields({ fields, stored = {}, edits, onChange, keepsOmitted }: FieldsProps) {
+export function Fields({ fields, stored = {}, edits, onChange, keepsOmitted, first }: FieldsProps) {
   const [prominent] = useState(() => {
+    if (first) return new Set(first);
     const isSet = ({ name, schema }: Field) =>
       !isEmptyValue(stored[name]) && stored[name] !== (schema.default ?? 0) && stored[name] !== false;
     const effective = fields.filter(({ schema }) => !schema["x-holdfast-no-effect"]);

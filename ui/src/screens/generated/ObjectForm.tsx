@@ -47,6 +47,8 @@ interface ObjectFormProps {
   /** Runs before the write, and may throw. */
   check?: () => Promise<void>;
   submitLabel?: string;
+  /** The names of the fields to show before "More options". */
+  first?: string[];
   onSaved: (response: Saved) => void;
   onCancel?: () => void;
   /** Controls above the generated ones. */
@@ -86,7 +88,14 @@ export function ObjectForm({ path, operation, check, submitLabel, onSaved, onCan
   return (
     <Form onSubmit={submit} submitLabel={submitLabel ?? (stored ? "Save" : "Create")} onCancel={onCancel}>
       {props.children}
-      <Fields fields={fields} stored={stored} edits={edits} onChange={setEdits} keepsOmitted={stored && partial} />
+      <Fields
+        fields={fields}
+        stored={stored}
+        edits={edits}
+        onChange={setEdits}
+        keepsOmitted={stored && partial}
+        first={props.first}
+      />
       {replaces && unsentSecrets.length > 0 && (
         <Checkbox
           required

@@ -32,6 +32,8 @@ import { Operations } from "../generated/Operations";
 import { StoredValues } from "../generated/Response";
 import { isBuiltIn, KINDS, type Mount, type MountKind, useMounts } from "./mounts";
 
+const NEW_USER = { title: "Add a user", first: ["password", "token_policies"] };
+
 const rankOf = ({ list }: Collection) => (list.listing === "main" ? 0 : 1);
 
 export function MountPage({ kind, name }: { kind: MountKind; name: string }) {
@@ -107,6 +109,7 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
         const view = views.find(({ id }) => id === wanted) ?? views[0];
         const query = { view: view?.id };
         const collection = collections.find(({ list }) => list.template === view?.id);
+        const newItem = mount.type === "userpass" && view?.id === "users" ? NEW_USER : undefined;
         return (
           <>
             <Tabs
@@ -116,7 +119,9 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
             {mount.type === "pki" && view?.id === "issuers" && !parameters.get("item") ? (
               <Issuers mount={path} />
             ) : (
-              collection && <CollectionView key={view?.id} {...{ endpoints, collection, to, query }} mount={path} />
+              collection && (
+                <CollectionView key={view?.id} {...{ endpoints, collection, to, query, newItem }} mount={path} />
+              )
             )}
             {view?.id === "settings" && <Settings mount={path} settings={settings} to={to} />}
             {view?.id === "tuning" && <Tuning kind={kind} mount={mount} onTuned={onTuned} />}

@@ -6,6 +6,7 @@ import { Async, Card, Page } from "../../components";
 import { ComparePage } from "./Compare";
 import { CreateSecret, EditSecret } from "./Editor";
 import { FolderPage } from "./Folder";
+import { DeleteFolder, ExportFolder, ImportFolder } from "./folders/Pages";
 import { findMount, type Item, isFolder, type Mount, storesSecrets } from "./kv";
 import { MountSettings } from "./MountSettings";
 import { SecretPage } from "./Secret";
@@ -49,6 +50,11 @@ function ItemPage({ item }: { item: Item }) {
   if (!isFolder(item.path)) return view === "edit" ? <EditSecret secret={item} /> : <SecretPage secret={item} />;
   if (view === "compare") return <ComparePage folder={item} />;
   if (view === "create") return <CreateSecret folder={item} />;
+  if (view === "export") return <ExportFolder folder={item} />;
+  if (view === "import") return <ImportFolder folder={item} />;
+  if (view === "delete" || view === "undelete" || view === "destroy") {
+    return <DeleteFolder key={view} folder={item} view={view} />;
+  }
   return view === "settings" && item.mount.versioned ? (
     <MountSettings mount={item.mount} />
   ) : (

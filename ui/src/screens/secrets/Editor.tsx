@@ -1,20 +1,22 @@
-import { FileUp } from "lucide";
+import { FileUp, Paperclip } from "lucide";
 import { useState } from "preact/hooks";
 import { useCapabilities, useQuery } from "../../api/query";
 import { useDraftBackup, useRestoredDraft } from "../../app/keptDraft";
-import { confirmLeaving, href, navigate, useUnsavedWarning } from "../../app/router";
-import { Alert, Async, Button, Card, Form, Page, Segmented, TextArea, TextField, toast } from "../../components";
+import { confirmLeaving, href, navigate, useLocation, useUnsavedWarning } from "../../app/router";
+import { Alert, Async, Button, Card, Form, Icon, Page, Segmented, TextArea, TextField, toast } from "../../components";
+import { formatCount } from "../../lib/format";
 import { type JsonObject, stringifyJson } from "../../lib/json";
 import { ConflictDialog } from "./Conflict";
 import { crumbsOf, titleOf } from "./crumbs";
 import { ChangeBadge, Diff } from "./Diff";
-import { compare, dataOf, type Row, rowsOf } from "./draft";
+import { compare, dataOf, isEqual, type Row, rowsOf } from "./draft";
 import { FORMATS } from "./files";
 import { parseObject } from "./files/json";
 import { ImportDialog, type ImportSource } from "./Import";
 import { announceChange, apiPath, type Contents, fullPath, type Item, isFolder, urlOf } from "./kv";
 import { Rows } from "./Rows";
 import { type Base, type Method, readBase, writeUnlessChanged } from "./save";
+import { type Upload, UploadDialog } from "./Upload";
 
 const EMPTY: Base = { data: {}, version: 0 };
 
@@ -24,6 +26,7 @@ interface Backup {
   base: Base;
   draft: Row[] | string;
   source: ImportSource;
+  upload?: Upload;
 }
 
 export function CreateSecret({ folder }: { folder: Item }) {
@@ -68,23 +71,28 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
   const [draft, setDraft] = useState<Row[] | string>(() => restored?.draft ?? rowsOf(initial.data));
   const [conflict, setConflict] = useState<{ mine: JsonObject; theirs: Contents }>();
   const [source, setSource] = useState<ImportSource>(restored?.source ?? { text: "", format: "env" });
+  const startsWithImport = useLocation().query.has("import") && creating && !restored;
   /** The draft's data while the import dialog is open. */
-  const [importTarget, setImportTarget] = useState<JsonObject>();
+  const [importTarget, setImportTarget] = useState<JsonObject | undefined>(startsWithImport ? {} : undefined);
+  /** While there is a file, it takes the place of the draft. */
+  const [upload, setUpload] = useState(restored?.upload);
+  const [uploading, setUploading] = useState(false);
   const [reviewing, setReviewing] = useState(false);
   const [saving, setSaving] = useState(false);
 
-  const readDraft = () => (typeof draft === "string" ? parseObject(draft) : dataOf(draft));
+  const readDraft = () => upload?.data ?? (typeof draft === "string" ? parseObject(draft) : dataOf(draft));
   const differences = attempt(() => compare(base.data, readDraft()));
   const unsaved = differences?.length !== 0 || Boolean(name || source.text);
   useUnsavedWarning(unsaved);
-  useDraftBackup(fullPath(item), unsaved ? ({ name, base, draft, source } satisfies Backup) : undefined);
+  useDraftBackup(fullPath(item), unsaved ? ({ name, base, draft, source, upload } satisfies Backup) : undefined);
   const secret = creating ? { ...item, path: item.path + name.trim().replace(/^\/+/, "") } : item;
 
   const save = async () => {
     if (isFolder(secret.path)) throw new Error("The name of a secret cannot be empty or end with a slash.");
     const mine = readDraft();
     setSaving(true); // input during the request would be lost when the editor closes
-    const theirs = await writeUnlessChanged(secret, base, mine, method).finally(() => setSaving(false));
+    const how = upload && method === "replace" ? "binary" : method;
+    const theirs = await writeUnlessChanged(secret, base, mine, how).finally(() => setSaving(false));
     if (!theirs) {
       toast(`Saved ${fullPath(secret)}`);
       navigate(href(urlOf(secret)), { replace: true });
@@ -98,19 +106,24 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
       setConflict({ mine, theirs: { data: theirs.data, version: theirs.version ?? 0 } });
     }
   };
-  const show = (data: JsonObject, asJson = typeof draft === "string") =>
+  const show = (data: JsonObject, asJson = typeof draft === "string") => {
+    if (upload && isEqual(data, upload.data)) return;
+    setUpload(undefined);
     setDraft(asJson ? stringifyJson(data, true) : rowsOf(data));
+  };
 
   return (
     <Card
       title={base.version ? `Based on version ${base.version}` : "Values"}
       actions={
-        <Segmented
-          label="Editor"
-          value={typeof draft === "string" ? "JSON" : "Keys"}
-          options={["Keys", "JSON"]}
-          onChange={(mode) => show(readDraft(), mode === "JSON")}
-        />
+        !upload && (
+          <Segmented
+            label="Editor"
+            value={typeof draft === "string" ? "JSON" : "Keys"}
+            options={["Keys", "JSON"]}
+            onChange={(mode) => show(readDraft(), mode === "JSON")}
+          />
+        )
       }
     >
       {restored && <Alert>Your draft from before the login was restored. It is not saved yet.</Alert>}
@@ -143,25 +156,38 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
               autoFocus
             />
           )}
-          {typeof draft === "string" ? (
+          {upload ? (
+            <div class="row upload">
+              <Icon icon={Paperclip} />
+              <code>{upload.name}</code>
+              <span class="muted grow nowrap">{formatCount(upload.size, "byte")}</span>
+              <Button small onClick={() => setUpload(undefined)}>
+                Remove the file
+              </Button>
+            </div>
+          ) : typeof draft === "string" ? (
             <TextArea label="Secret as JSON" hideLabel mono rows={16} value={draft} onChange={setDraft} />
           ) : (
             <Rows rows={draft} onChange={setDraft} />
           )}
           <div class="row">
-            {FORMATS.map(({ value: format, label }) => (
-              <Button
-                key={format}
-                small
-                icon={FileUp}
-                onClick={() => {
-                  setImportTarget(readDraft());
-                  setSource({ ...source, format });
-                }}
-              >
-                Import {label}
-              </Button>
-            ))}
+            {!upload &&
+              FORMATS.map(({ value: format, label }) => (
+                <Button
+                  key={format}
+                  small
+                  icon={FileUp}
+                  onClick={() => {
+                    setImportTarget(readDraft());
+                    setSource({ ...source, format });
+                  }}
+                >
+                  Import {label}
+                </Button>
+              ))}
+            <Button small icon={Paperclip} onClick={() => setUploading(true)}>
+              Upload a file
+            </Button>
           </div>
         </div>
         <div class="row tags change-summary">
@@ -193,6 +219,15 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
             show(result);
             setSource({ ...source, text: "" });
             setImportTarget(undefined);
+          }}
+        />
+      )}
+      {uploading && (
+        <UploadDialog
+          onClose={() => setUploading(false)}
+          onUpload={(file) => {
+            setUpload(file);
+            if (creating && !name) setName(file.name);
           }}
         />
       )}

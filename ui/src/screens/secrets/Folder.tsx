@@ -1,4 +1,17 @@
-import { Folder, FolderInput, FolderOpen, GitCompareArrows, History, KeyRound, Plus, SearchX, Settings } from "lucide";
+import {
+  Download,
+  Folder,
+  FolderInput,
+  FolderOpen,
+  GitCompareArrows,
+  History,
+  KeyRound,
+  Plus,
+  SearchX,
+  Settings,
+  Trash2,
+  Upload,
+} from "lucide";
 import { useState } from "preact/hooks";
 import { useGrantedUnder } from "../../api/access";
 import { isDenied } from "../../api/client";
@@ -56,6 +69,9 @@ export function FolderPage({ folder }: { folder: Item }) {
   const isGranted = useGrantedUnder();
   const canRead = isGranted(apiPath(folder, "data"), [["read"]]);
   const canWrite = isGranted(apiPath(folder, "data"), [["create", "update"]]);
+  const canDelete =
+    isGranted(apiPath(folder, "data"), [["delete"]]) ||
+    (mount.versioned && ["undelete", "destroy"].some((route) => isGranted(apiPath(folder, route), [["update"]])));
   const canMove = useCanRemoveBelow(folder);
   return (
     <Page
@@ -89,6 +105,20 @@ export function FolderPage({ folder }: { folder: Item }) {
                   icon={FolderInput}
                   label={canMove ? "Move or copy" : "Copy to another path"}
                   onClick={() => setMoving(true)}
+                />
+              )}
+              {canRead && (
+                <LinkButton to={urlOf(folder)} query={{ view: "export" }} icon={Download} label="Export the folder" />
+              )}
+              {canRead && canWrite && (
+                <LinkButton to={urlOf(folder)} query={{ view: "import" }} icon={Upload} label="Import secrets" />
+              )}
+              {canDelete && (
+                <LinkButton
+                  to={urlOf(folder)}
+                  query={{ view: "delete" }}
+                  icon={Trash2}
+                  label={mount.versioned ? "Delete or undelete the folder" : "Delete the folder"}
                 />
               )}
             </>

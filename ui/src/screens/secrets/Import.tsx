@@ -1,6 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
 import { messageOf } from "../../api/client";
-import { Alert, Card, Checkbox, Dialog, Form, Select, TextArea } from "../../components";
+import { Alert, Card, Checkbox, Dialog, FileField, Form, Select, TextArea } from "../../components";
 import { formatCount } from "../../lib/format";
 import type { JsonObject } from "../../lib/json";
 import { Diff } from "./Diff";
@@ -64,17 +64,7 @@ export function ImportDialog({ current, source, onSource, onImport, onClose }: I
         onCancel={onClose}
       >
         <div class="grid">
-          <label class="field">
-            File
-            <input
-              type="file"
-              onClick={(event) => {
-                event.currentTarget.value = ""; // or choosing the same file after a correction would not read it again
-              }}
-              onCancel={(event) => event.stopPropagation() /* closing the file picker must not close the dialog */}
-              onChange={(event) => open(event.currentTarget.files?.[0])}
-            />
-          </label>
+          <FileField label="File" onChange={open} />
           <Select label="Format" value={format} options={FORMATS} onChange={(next) => change({ text, format: next })} />
         </div>
         <TextArea

@@ -1,4 +1,4 @@
-import { Box, Cog, Database, FileBadge, FolderKey, type IconNode, LockKeyhole, Plus } from "lucide";
+import { Box, Cog, Database, FileBadge, FolderKey, type IconNode, LockKeyhole } from "lucide";
 import { useState } from "preact/hooks";
 import { isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
@@ -6,6 +6,7 @@ import { Link } from "../../app/router";
 import { Async, Badge, Card, Empty, Icon, LinkButton, Page, SearchField, Table } from "../../components";
 import { listMounts, type Mount, screenOf } from "./kv";
 import { OpenPath } from "./OpenPath";
+import { NewSecretButtons, RecentSecrets } from "./Start";
 
 const ICONS: Record<string, IconNode> = {
   kv: FolderKey,
@@ -15,6 +16,8 @@ const ICONS: Record<string, IconNode> = {
   database: Database,
 };
 const CREDENTIAL_ENGINES = ["database", "aws", "gcp", "kubernetes", "ldap", "rabbitmq", "ssh"];
+
+const rankOf = ({ type }: Mount) => (type === "kv" ? 0 : type === "cubbyhole" ? 2 : 1);
 
 function MountLink({ mount }: { mount: Mount }) {
   const { type, path } = mount;
@@ -34,23 +37,25 @@ function MountLink({ mount }: { mount: Mount }) {
 
 export function Mounts() {
   const query = useQuery(listMounts, []);
-  const can = useCapabilities(["sys/mounts/new"]);
+  const canEnable = useCapabilities(["sys/mounts/new"])("sys/mounts/new", "create", "update");
   const [filter, setFilter] = useState("");
   const matches = (mount: Mount) =>
     `${mount.path} ${mount.type} ${mount.description}`.toLowerCase().includes(filter.trim().toLowerCase());
   return (
     <Page
       title="Secrets"
-      description="The secrets engines that your policies give you access to."
-      actions={
-        can("sys/mounts/new", "create", "update") && (
-          <LinkButton to="/engines" query={{ enable: true }} variant="primary" icon={Plus}>
+      description="The secrets and engines that your policies give you access to."
+      actions={query.data && <NewSecretButtons mounts={query.data} canEnable={canEnable} />}
+    >
+      <RecentSecrets />
+      <div class="row">
+        <SearchField label="Filter engines" value={filter} onChange={setFilter} />
+        {canEnable && (
+          <LinkButton to="/engines" query={{ enable: true }}>
             Enable an engine
           </LinkButton>
-        )
-      }
-    >
-      <SearchField label="Filter engines" value={filter} onChange={setFilter} />
+        )}
+      </div>
       <Card flush>
         {isDenied(query.error) ? (
           <OpenPath title="You cannot list the engines here" />
@@ -59,7 +64,7 @@ export function Mounts() {
             {(mounts) => (
               <Table
                 label="Secrets engines"
-                rows={mounts.filter(matches)}
+                rows={mounts.filter(matches).sort((a, b) => rankOf(a) - rankOf(b))}
                 rowKey={(mount) => mount.path}
                 empty={<Empty title={filter ? "No engine matches" : "You have access to no engine"} />}
                 columns={[

@@ -44,6 +44,7 @@ import {
 } from "./kv";
 import { MoveDialog } from "./Move";
 import { Rotation } from "./Rotation";
+import { noteOpened } from "./recent";
 import { SecretSettings } from "./SecretSettings";
 import { ShareDialog } from "./Share";
 import { ShortPathHint } from "./ShortPathHint";
@@ -66,10 +67,12 @@ export function SecretPage({ secret }: { secret: Item }) {
   const can: Can = (operation, ...anyOf) => canOnPath(apiPath(secret, operation), ...anyOf);
   const metadata = useQuery(async (signal) => (versioned ? readMetadata(secret, signal) : undefined), []);
   useLayoutEffect(() => changes.subscribe(metadata.reload), []);
+  const missing = isNotFound(metadata.error);
+  useLayoutEffect(() => noteOpened(fullPath(secret), !missing), [missing]);
 
   const url = urlOf(secret);
   const page = { title: titleOf(secret), crumbs: crumbsOf(secret) };
-  if (isNotFound(metadata.error)) {
+  if (missing) {
     return (
       <Page {...page}>
         <ShortPathHint item={secret} />
@@ -223,7 +226,13 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
     ));
 
   let values = (
-    <Values key={changeCount} title={number ? `Version ${number}` : "Values"} keys={keys.data?.keys} load={load} />
+    <Values
+      key={changeCount}
+      title={number ? `Version ${number}` : "Values"}
+      keys={keys.data?.keys}
+      load={load}
+      fileName={titleOf(secret)}
+    />
   );
   if (!can("data", "read")) {
     values = (
@@ -302,7 +311,10 @@ function DeleteDialog({ secret, onClose }: { secret: Item; onClose: () => void }
   const remove = async () => {
     await api.delete(apiPath(secret, "data"));
     toast(`Deleted ${fullPath(secret)}`);
-    if (!versioned) navigate(href(parentOf(urlOf(secret))));
+    if (!versioned) {
+      noteOpened(fullPath(secret), false);
+      navigate(href(parentOf(urlOf(secret))));
+    }
     announceChange();
   };
   return (

@@ -1,4 +1,4 @@
-import { Eye, EyeOff, KeyRound } from "lucide";
+import { Download, Eye, EyeOff, KeyRound } from "lucide";
 import { useEffect, useState } from "preact/hooks";
 import {
   Badge,
@@ -12,18 +12,22 @@ import {
   Segmented,
   Table,
 } from "../../components";
+import { download } from "../../lib/download";
 import { displayJson, type JsonObject, stringifyJson } from "../../lib/json";
 import { valueAt } from "./draft";
+import { bytesOfData, isBinary } from "./files/binary";
 
 interface ValuesProps {
   title: string;
   /** The key names, if they are known without reading the values. */
   keys?: string[];
   load: () => Promise<JsonObject>;
+  /** The name under which a binary value is saved. */
+  fileName?: string;
 }
 
 /** The keys of a secret. `load` is called each time the user reveals or copies a value. */
-export function Values({ title, keys, load }: ValuesProps) {
+export function Values({ title, keys, load, fileName = "secret" }: ValuesProps) {
   const [learnedKeys, setLearnedKeys] = useState<string[]>();
   const [revealed, setRevealed] = useState<JsonObject>();
   const [format, setFormat] = useState<"Table" | "JSON">("Table");
@@ -61,6 +65,11 @@ export function Values({ title, keys, load }: ValuesProps) {
       actions={
         <>
           {revealed && <Segmented label="Format" value={format} options={["Table", "JSON"]} onChange={setFormat} />}
+          {names && isBinary(names) && (
+            <Button small icon={Download} onClick={async () => download(fileName, bytesOfData(await read()))}>
+              Download the file
+            </Button>
+          )}
           <Button
             small
             icon={revealed ? EyeOff : Eye}

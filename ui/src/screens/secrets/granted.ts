@@ -38,3 +38,18 @@ export function useCanRemoveBelow(folder: Item): boolean {
     canRemoveAny || grants.some(({ path, capabilities }) => path.startsWith(prefix) && capabilities?.includes("delete"))
   );
 }
+
+/** Return where the token may create secrets in a mount: at its root, or else in the folders that its policies name. */
+export function writableFolders(mount: Mount, grants: Grant[]): Item[] {
+  const root = { mount, path: "" };
+  const prefix = apiPath(root, "data");
+  const writes = grants.filter(
+    ({ capabilities }) => capabilities?.some((one) => /^(create|update)$/.test(one)) ?? true,
+  );
+  const globs = resolveGrants(writes, prefix).filter(({ glob }) => glob);
+  if (globs.some(({ path }) => prefix.startsWith(path))) return [root];
+  const folders = globs.filter(({ path }) => path.startsWith(prefix)).map(({ path }) => path.slice(prefix.length));
+  return [...new Set(folders.map((path) => (isFolder(path) ? path : parentOf(path))))]
+    .sort()
+    .map((path) => ({ mount, path }));
+}

@@ -30,6 +30,7 @@ export const secretSections: Section[] = [
     icon: Send,
     group: "Secrets",
     path: "/share",
+    pages: [{ title: "Open a shared secret", icon: Send, path: "/share/unwrap", keywords: "unwrap" }],
     routes: [
       { pattern: "/share", component: Share },
       { pattern: "/share/unwrap", component: Unwrap, public: true },

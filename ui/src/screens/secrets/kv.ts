@@ -24,6 +24,7 @@ export interface Version {
   created_time: string;
   deletion_time: string;
   destroyed: boolean;
+  stages: string[];
 }
 
 export interface Metadata {
@@ -124,7 +125,7 @@ export function listFolder(folder: Item, after = ""): Promise<Listing> {
 
 export interface Summary extends Pick<Metadata, "deleted_time" | "description"> {
   name: string;
-  current: Version | null;
+  current: (Version & { has_value: boolean }) | null;
   rotation: { enabled: boolean; problem: string } | null;
 }
 
@@ -207,9 +208,19 @@ export async function readLatest(secret: Item): Promise<Contents> {
 }
 
 /** Write a secret if its current version is `cas`. */
-export async function writeContents(secret: Item, data: JsonObject, cas: number | undefined): Promise<void> {
+export async function writeContents(
+  secret: Item,
+  data: JsonObject,
+  cas: number | undefined,
+  signal?: AbortSignal,
+): Promise<void> {
   const body = secret.mount.versioned ? { data, options: { cas } } : data;
-  await api.write(apiPath(secret, "data"), body, { withRequestId: true });
+  await api.write(apiPath(secret, "data"), body, { withRequestId: true, signal });
+}
+
+/** Write a file, whose data is from `dataOfBytes`, as bytes. The AWS gateway writes a SecretBinary in the same way. */
+export async function writeBinary(secret: Item, data: JsonObject, cas: number | undefined): Promise<void> {
+  await api.write(apiPath(secret, "data"), { binary: data.value_base64, options: { cas } }, { withRequestId: true });
 }
 
 export async function patchContents(secret: Item, patch: JsonObject, cas: number | undefined): Promise<void> {

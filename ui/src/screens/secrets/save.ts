@@ -2,7 +2,7 @@
 import { isDenied, needsChallenge } from "../../api/client";
 import type { JsonObject } from "../../lib/json";
 import { isEqual, mergePatchOf } from "./draft";
-import { type Item, isCasConflict, patchContents, readLatest, readMetadata, writeContents } from "./kv";
+import { type Item, isCasConflict, patchContents, readLatest, readMetadata, writeBinary, writeContents } from "./kv";
 
 /** What an edit started from. `blind` means that the token cannot read the data, and perhaps not the version. */
 export interface Base {
@@ -11,7 +11,7 @@ export interface Base {
   blind?: boolean;
 }
 
-export type Method = "replace" | "patch";
+export type Method = "replace" | "patch" | "binary";
 
 export async function readBase(secret: Item): Promise<Base> {
   try {
@@ -26,6 +26,7 @@ export async function readBase(secret: Item): Promise<Base> {
 async function writeVersion(secret: Item, base: Base, data: JsonObject, method: Method): Promise<void> {
   const patch = async () => patchContents(secret, mergePatchOf(base.data, data), base.version);
   if (method === "patch") return patch();
+  if (method === "binary") return writeBinary(secret, data, base.version);
   try {
     await writeContents(secret, data, base.version);
   } catch (error) {
