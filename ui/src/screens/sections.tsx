@@ -19,6 +19,7 @@ import {
   Ticket,
   Timer,
   Users,
+  Webhook,
 } from "lucide";
 import type { Route } from "../app/router";
 import type { Section } from "../app/section";
@@ -36,6 +37,7 @@ import { Leases } from "./leases/Leases";
 import { MountList } from "./mounts/MountList";
 import { MountPage } from "./mounts/MountPage";
 import { KINDS, type MountKind } from "./mounts/mounts";
+import { Notifications } from "./notifications/Notifications";
 import { Approvals } from "./policies/Approvals";
 import { PolicyList } from "./policies/PolicyList";
 import { NewPolicy, PolicyPage } from "./policies/PolicyPage";
@@ -162,6 +164,14 @@ export const adminSections: Section[] = [
     group: "Operations",
     needs: ["sys/attention"],
     ...single("/attention", Attention),
+  },
+  {
+    title: "Notifications",
+    icon: Webhook,
+    group: "Operations",
+    keywords: "webhooks, subscriptions, Slack",
+    needs: ["sys/notifications/"],
+    ...single("/notifications", Notifications),
   },
   {
     title: "Capacity",

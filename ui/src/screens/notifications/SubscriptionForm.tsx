@@ -1,0 +1,106 @@
+import { useState } from "preact/hooks";
+import { api } from "../../api/client";
+import { confirmLeaving, useUnsavedWarning } from "../../app/router";
+import { Card, Form, Select, TextArea, TextField, toast } from "../../components";
+import { requireAbsent } from "../generated/ObjectForm";
+import { FORMATS, open, pathOf, type Subscription } from "./subscriptions";
+
+const linesOf = (text: string): string[] => text.split("\n").flatMap((line) => line.trim() || []);
+
+interface FormProps {
+  /** The subscription to edit. Without it, the form creates one. */
+  stored?: Subscription;
+  onSecret: (secret: string) => void;
+}
+
+/** An edit sends only what the user changed, so it keeps other people's changes, and the owner. */
+export function SubscriptionForm({ stored, onSecret }: FormProps) {
+  const [initial] = useState({
+    name: stored?.name ?? "",
+    url: "",
+    format: stored?.format ?? ("standard" as const),
+    types: stored?.types.join("\n") ?? "",
+    paths: stored?.paths.join("\n") ?? "",
+    ca_cert: stored?.ca_cert ?? "",
+  });
+  const [values, setValues] = useState(initial);
+  type Name = keyof typeof initial;
+  const changed = (name: Name) => values[name] !== initial[name];
+  const unsaved = (Object.keys(initial) as Name[]).some(changed);
+  useUnsavedWarning(unsaved);
+  const field = <N extends Name>(name: N) => ({
+    value: values[name],
+    onChange: (value: (typeof initial)[N]) => setValues({ ...values, [name]: value }),
+  });
+
+  const save = async () => {
+    const name = values.name.trim();
+    const path = pathOf(name);
+    if (!stored) await requireAbsent(path);
+    const response = await api.write<{ signing_secret?: string } | undefined>(path, {
+      url: values.url.trim() || undefined,
+      format: changed("format") ? values.format : undefined,
+      types: changed("types") ? linesOf(values.types) : undefined,
+      paths: changed("paths") ? linesOf(values.paths) : undefined,
+      ca_cert: changed("ca_cert") ? values.ca_cert : undefined,
+    });
+    toast(`Saved ${name}`);
+    if (response?.signing_secret) onSecret(response.signing_secret);
+    open(name);
+  };
+  return (
+    <Card title={stored ? `Edit ${stored.name}` : "New subscription"}>
+      <Form
+        onSubmit={save}
+        submitLabel={stored ? "Save" : "Create"}
+        disabled={!unsaved}
+        respondsOnce={!stored}
+        onCancel={() => confirmLeaving() && open(initial.name)}
+      >
+        {!stored && <TextField label="Name" required autoFocus {...field("name")} />}
+        <div class="masked-input">
+          <TextArea
+            label="Receiver's URL"
+            hint={
+              stored
+                ? "Leave empty to keep the stored URL. Entering one makes you the owner."
+                : "An HTTPS URL on an allowed host. It cannot be read later. Messages name only what you may see."
+            }
+            mono
+            rows={1}
+            required={!stored || changed("ca_cert")}
+            {...field("url")}
+          />
+        </div>
+        <Select
+          label="Format"
+          options={(["standard", "slack"] as const).map((value) => ({ value, label: FORMATS[value] }))}
+          {...field("format")}
+        />
+        <div class="grid">
+          <TextArea
+            label="Types"
+            hint="One per line, such as kv-v2/data-* or attention/*. Leave empty for all."
+            mono
+            rows={3}
+            {...field("types")}
+          />
+          <TextArea
+            label="Paths"
+            hint="One per line, such as secret/shop/*. Leave empty for all."
+            mono
+            rows={3}
+            {...field("paths")}
+          />
+        </div>
+        <TextArea
+          label="Receiver's CA"
+          hint="PEM certificates, if the system's CAs do not cover the receiver. A change needs the URL again."
+          mono
+          rows={3}
+          {...field("ca_cert")}
+        />
+      </Form>
+    </Card>
+  );
+}

@@ -1,0 +1,34 @@
+/** The API of notification subscriptions. */
+import { setQuery } from "../../app/router";
+
+export const SUBSCRIPTIONS = "sys/notifications/subscriptions";
+export const DESTINATIONS = "sys/notifications/config";
+
+export const FORMATS = { standard: "Signed JSON (Standard Webhooks)", slack: "Chat message (Slack, Mattermost)" };
+
+/** The URL and the signing secret cannot be read. A time is empty if there is none. */
+export interface Subscription {
+  name: string;
+  format: keyof typeof FORMATS;
+  types: string[];
+  paths: string[];
+  ca_cert: string;
+  paused: boolean;
+  owner: string;
+  created_time: string;
+  state: "active" | "failing" | "paused";
+  waiting: number;
+  last_delivery_time: string;
+  failing_since: string;
+  last_error: string;
+}
+
+/** Return a subscription's API path. Throws for a name that would address another endpoint. */
+export function pathOf(name: string): string {
+  if (!name || name.includes("/"))
+    throw new Error("A name has up to 64 letters, digits, dots, underscores and hyphens.");
+  return `${SUBSCRIPTIONS}/${name}`;
+}
+
+/** Show a subscription or, for "", the list. */
+export const open = (item: string, action = ""): void => setQuery({ item, action }, { replace: false });
