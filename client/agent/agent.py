@@ -707,4 +707,4 @@ class Agent:
     def _command_environment(self) -> dict[str, str]:
         settings = self._settings
         own = connection_variables(self._config, ca_directory=settings.ca_directory, skip_verify=settings.skip_verify)
-        return {**own, **os.environ}
+        return {**os.environ, **own} if self._config.context else {**own, **os.environ}

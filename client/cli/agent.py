@@ -79,6 +79,7 @@ def agent(app: App, /, **flags: Any) -> int:
     """
     if click.get_current_context().invoked_subcommand:
         return 0
+    app.command = "agent"  # a group does not set it
     app.require_printable(click.get_current_context())
     require_unix("`holdfast agent`")
     return _run(app, _read_settings(flags["config"]), flags, "agent.log")

@@ -175,12 +175,20 @@ class App:
             client.logical.delete(path, data)
 
     def without_vault_variables(self) -> App:
-        """Return the app without the VAULT_* and BAO_* variables, which describe the source during a migration."""
-        own = {name: value for name, value in self.environment.items() if not name.startswith(("VAULT_", "BAO_"))}
-        return replace(self, environment=own)
+        """Return the app without the VAULT_* and BAO_* variables, which describe the source during a migration.
 
-    def quiet_client(self, **overrides: Any) -> Client:
-        """Return a client that does not print warnings, for commands that send many requests."""
+        Both apps then have the same context, so that confirmations and errors name the one that the requests use.
+        """
+        own = {name: value for name, value in self.environment.items() if not name.startswith(("VAULT_", "BAO_"))}
+        app = replace(self, environment=own)
+        self.context = app.context
+        return app
+
+    def quiet_client(self, make: Callable[[ClientConfig], Client] | None = None, /, **overrides: Any) -> Client:
+        """Return a client that does not print warnings, for commands that send many requests.
+
+        make: a subclass of `QuietClient` to use instead.
+        """
         from holdfast.client.cli.command_client import QuietClient
 
         if self.shows_requests or self.config().wrap_ttl_s:
@@ -188,7 +196,7 @@ class App:
                 "this command sends many requests, so it does not support -output-curl-string, -output-policy or"
                 " -wrap-ttl."
             )
-        return self._create_client(QuietClient, overrides)
+        return self._create_client(make or QuietClient, overrides)
 
     @contextmanager
     def preparing(self, client: Client) -> Iterator[Client]:

@@ -27,8 +27,7 @@ def deactivate(app: App, *, yes: bool) -> None:
     """
     from holdfast.common.migration.versions import Version
 
-    app = app.without_vault_variables()
-    with app.client() as client:
+    with app.without_vault_variables().client() as client:
         source = (client.logical.read("sys/import").data or {}).get("source_version")
         if source and (warning := Version.parse(source).rollback_warning):
             app.caution(f"this cluster was imported from {source}, and {warning}.")

@@ -20,6 +20,8 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionD
 
 _Details = dict[str, Any]
 
+_VERSIONS_PER_REQUEST = 1000
+
 
 @dataclass(frozen=True)
 class _Action:
@@ -93,7 +95,9 @@ def destroy_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) ->
         _require_versioning(folder)
 
         def destroy(location: SecretLocation, versions: list[int]) -> None:
-            folder.client.kv.destroy(location.name, versions, mount=location.mount)
+            for start in range(0, len(versions), _VERSIONS_PER_REQUEST):
+                part = versions[start : start + _VERSIONS_PER_REQUEST]
+                folder.client.kv.destroy(location.name, part, mount=location.mount)
 
         action = _Action("destroy", "Destroyed", "already destroyed", _select_stored, destroy, is_permanent=True)
         report = _run(app, folder, action, flags)

@@ -9,14 +9,17 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from holdfast.client.calls.call import Call
 from holdfast.client.cli.app import App
+from holdfast.client.cli.command_client import QuietClient
 from holdfast.client.cli.kv.folders.report import Result, attempting
 from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
 from holdfast.client.cli.kv.writes import list_plain
 from holdfast.client.cli.progress import ProgressLine
 from holdfast.client.local_errors import LocalError
+from holdfast.client.results import LogicalResponse
 from holdfast.common.kv_paths import is_missing_secret
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -26,6 +29,16 @@ R = TypeVar("R")
 
 BATCH_SIZE = 8
 """How many secrets are processed at once, and so how many values are in memory."""
+
+
+class _FolderClient(QuietClient):
+    """Raises PermissionDenied for a request that a control group holds, whose response would look like an empty one."""
+
+    def _execute(self, call: Call[T]) -> T:
+        response = super()._execute(call)
+        if isinstance(response, LogicalResponse) and response.wrap_info is not None:
+            raise PermissionDenied("this request requires approval: use a command for a single secret or folder")
+        return response
 
 
 @dataclass(frozen=True)
@@ -107,7 +120,7 @@ class Folder:
 @contextmanager
 def open_folder(app: App, mount: str, path: str) -> Iterator[Folder]:
     """Connect to a folder. Raises LocalError if it is not in a KV mount."""
-    with app.quiet_client() as client:
+    with app.quiet_client(_FolderClient) as client:
         location = locate(app, client, mount, path, whole_mount=True)
         if not location.versioned:
             described = client.logical.read(f"sys/internal/ui/mounts/{location.mount}").data or {}

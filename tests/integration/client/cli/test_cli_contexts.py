@@ -1,5 +1,6 @@
 """A context against a real cluster, with the command in its own process."""
 
+import json
 import os
 import subprocess
 import sys
@@ -12,10 +13,10 @@ from holdfast.client import Client, ClientConfig, errors
 
 
 def test_context_serves_a_session_from_login_to_revocation(running: Running, tmp_path: Path) -> None:
-    def holdfast(*words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    def holdfast(*words: str, stdin: str = "", **more: str) -> subprocess.CompletedProcess[str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("HOLDFAST_", "VAULT_"))}
         command = [sys.executable, "-m", "holdfast.client.cli.main", *words]
-        environment = inherited | {"HOME": str(tmp_path)}
+        environment = inherited | {"HOME": str(tmp_path)} | more
         return subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True, check=True)
 
     with running.cluster.client(token=running.token) as root:
@@ -28,6 +29,10 @@ def test_context_serves_a_session_from_login_to_revocation(running: Running, tmp
     variables = holdfast("run", "-secret=secret/contexts", "--", "env").stdout
     assert "VALUE=1" in variables.splitlines()
     assert token not in variables
+    template = {"contents": "text", "destination": str(tmp_path / "out"), "command": "echo $HOLDFAST_CONTEXT"}
+    (tmp_path / "agent.json").write_text(json.dumps({"template": [template]}))
+    agent = ["agent", "-context=prod", f"-config={tmp_path / 'agent.json'}", "-exit-after-auth"]
+    assert holdfast(*agent, HOLDFAST_CONTEXT="other").stdout == "prod\n"
     config = ClientConfig.from_context(environment={}, home=tmp_path)
     assert config.token == token
     holdfast("token", "revoke", "-self")

@@ -156,6 +156,23 @@ def test_incomplete_export_names_denials_and_replaces_no_file(kv: Mount) -> None
     assert sorted(path.name for path in Path.cwd().iterdir()) == ["in.json", "out.json"]
 
 
+def test_request_that_needs_approval_is_a_failure(kv1: Mount) -> None:
+    group = 'control_group = { factor "f" { identity { group_names = ["approvers"]\n approvals = 1 } } }'
+    held = (("app/top", '["read", "delete"]'), ("app/shop/*", '["list"]'))
+    rules = "".join(f'path "{kv1.name}/{path}" {{ capabilities = {allowed}\n {group} }}\n' for path, allowed in held)
+    kv1.token({"*": "read list delete"}, rules)
+    kv1.holdfast(f"auth enable -path={kv1.name} approle")
+    role = f"auth/{kv1.name}/role/r"
+    kv1.client.logical.write(role, {"policies": kv1.name, "role_id": "r"})
+    secret_id = kv1.client.logical.write(f"{role}/secret-id").data["secret_id"]
+    login = kv1.client.logical.write(f"auth/{kv1.name}/login", {"role_id": "r", "secret_id": secret_id})
+    for line in ("export M/app out.json", "delete -recursive -permanent M/app"):
+        output = kv1(line, 2, HOLDFAST_TOKEN=login.auth["client_token"])
+        assert "M/app/top  FAILED: this request requires approval" in output
+        assert "M/app/shop/  FAILED: this request requires approval" in output
+    assert json.loads(Path("out.json").read_text()) == {"shop": SECRETS["shop"]}
+
+
 def test_failed_export_leaves_no_file(kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(_folder: Folder, _name: str) -> None:
         raise Unavailable("the cluster is down")
@@ -343,6 +360,15 @@ def test_destroy_needs_its_own_confirmation(kv: Mount) -> None:
     assert kv.versions("top") == [1, 2]
     assert "M/app/top  destroy versions 1, 2" in kv("destroy -recursive -permanent M/app")
     assert not any(map(kv.versions, SECRETS))
+
+
+@pytest.mark.exhaustive
+def test_destroy_takes_more_versions_than_one_request(kv: Mount) -> None:
+    kv("metadata put -max-versions=2000 M/app/top")
+    for number in range(1000):
+        kv.client.kv.put("app/top", {"a": number}, mount=kv.name)
+    kv("destroy -recursive -permanent M/app")
+    assert not kv.versions("top")
 
 
 def test_version_1_deletion_needs_its_own_confirmation(kv1: Mount) -> None:

@@ -310,6 +310,21 @@ def test_agent_uses_a_context_only_with_its_addresses(store: ContextStore, shell
     assert connection_variables(config, ca_directory="", skip_verify=False) == {"HOLDFAST_CONTEXT": "a"}
 
 
+@pytest.mark.parametrize("command", ["agent", "proxy"])
+def test_selection_does_not_move_a_service(store: ContextStore, shell: Shell, command: str) -> None:
+    file = shell.home / "agent.hcl"
+    listener = 'listener "tcp" {\n address = "127.0.0.1:5"\n tls_disable = true\n}\napi_proxy {}\n'
+    file.write_text(f'{listener}vault {{ address = "{FOREIGN}" }}\n')
+    store.select("a")
+    assert shell(f"{command} -check -config={file}") == (0, "The configuration is valid.\n", "")
+
+
+def test_migration_names_the_context_although_vault_addr_is_set(prod: Shell) -> None:
+    app = App(environment={"VAULT_ADDR": FOREIGN}, home=prod.home)
+    assert app.without_vault_variables().config().context == "prod"
+    assert app.context_label == "Context prod: "
+
+
 def test_variable_cannot_disable_verification_for_a_context(store: ContextStore, tmp_path: Path) -> None:
     app = App(environment={"VAULT_SKIP_VERIFY": "true"}, home=tmp_path, settings={"context": "a"})
     assert not app.skips_verification()
