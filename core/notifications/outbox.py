@@ -125,8 +125,7 @@ class Outbox:
             self._update(one)
         while len(self._messages) > MESSAGES_MAX:
             longest = max(self._queues, key=lambda one: len(self._queues[one]))
-            for _ in range(len(self._queues[longest]) // 10 + 1):
-                self._pop(longest)
+            self._pop(longest, len(self._queues[longest]) // 10 + 1)
             self.add_gap([longest], GapReason.OVERFLOW)
 
     def add_gap(self, recipients: Collection[str], reason: GapReason) -> None:
@@ -200,9 +199,10 @@ class Outbox:
         for one in recipients:
             self._queues[one].append(number)
 
-    def _pop(self, subscription_id: str) -> None:
-        number = self._queues[subscription_id].popleft()
-        self._release(number)
+    def _pop(self, subscription_id: str, count: int = 1) -> None:
+        for _ in range(count):
+            number = self._queues[subscription_id].popleft()
+            self._release(number)
         self._update(subscription_id, done=number)
 
     def _release(self, number: int) -> None:

@@ -27,7 +27,7 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.names import paced
 from holdfast.core.watch.event_source import Gap
 from holdfast.core.watch.events import Event
-from holdfast.proto.errors import Conflict, Inconsistent, NotLeader
+from holdfast.proto.errors import Conflict, Corruption, Inconsistent, NotLeader
 from holdfast.storage import restore_id
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.inconsistency import TornRead, checked_job, isolated
@@ -105,6 +105,8 @@ class Recorder:
         is_due = self.has_changes and now_s - self._stored_s >= STORE_INTERVAL_S
         if not (is_forced or is_due or self._outbox.is_urgent):
             return
+        if not (self.subscriptions or self._outbox.has_changes or await self._services.transaction().probe(POSITION)):
+            return  # no subscription can be read, and each write would wake the job for another
         unstored = self._outbox.list_unstored()
         # The position follows the messages that it covers, and a gap precedes the deletion of those that it replaces.
         puts = [(path, record) for path, record in unstored.writes.items() if record is not None]
@@ -153,10 +155,16 @@ class Recorder:
         while (until := self._tail.complete_after) > self._position.index:
             keys = self._services.log.list_written_keys(self._position.index, until)
             await self._load_subscriptions()
-            if keys is None or any([self._services.source.may_concern(key) async for key in paced(keys)]):
+            if keys is None or any([self._may_concern(key) async for key in paced(keys)]):
                 self._skip_to(replace(self._position, index=until))
             else:
                 self._position = replace(self._position, index=until)
+
+    def _may_concern(self, key: bytes) -> bool:
+        try:
+            return self._services.source.may_concern(key)
+        except Corruption:  # a cluster that becomes a performance secondary keeps its log, and takes other keys
+            return True
 
     def _skip_to(self, position: Position) -> None:
         self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)

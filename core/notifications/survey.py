@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.attention.fallbacks import FallbackReports, ReadFallbacks, fallback_scans
@@ -17,7 +17,7 @@ from holdfast.core.notifications.filters import may_select_below, selects_attent
 from holdfast.core.notifications.outbox import Outbox
 from holdfast.core.notifications.records import ADDED, REMOVED, AttentionItem, GapReason, Message, Subscription
 from holdfast.core.notifications.rights import OwnerRights
-from holdfast.core.plugin.attention import AttentionContext, Kind
+from holdfast.core.plugin.attention import AttentionContext, Kind, Reason
 from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.plugin.names import paced
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -29,6 +29,20 @@ ITEMS_MAX = 10_000
 
 _PAGE = 50
 """The number of items whose visibility is decided between two turns of the event loop."""
+
+
+@dataclass(eq=False, repr=False)
+class _Unchecked:
+    """Where a survey could not look. An item that is missing there may still need attention."""
+
+    has_silent_node: bool
+    bases: set[str] = field(default_factory=set)
+    namespaces: set[str] = field(default_factory=set)
+
+    def may_hide(self, item: AttentionItem) -> bool:
+        if item.kind is Kind.DEPENDENCY and self.has_silent_node:
+            return True
+        return item.base in self.bases or (bool(item.base) and item.base.startswith(tuple(self.namespaces)))
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)
@@ -55,12 +69,13 @@ class Survey:
             if selects_attention(subscription):
                 followers.append((subscription, is_entitled))
         reports = await self.read_fallbacks("") if followers else {}
-        items = await self._find_items([one for one, _ in followers], reports, outbox) if followers else {}
-        await self._announce_removed(subscriptions, items, outbox, has_all_fallbacks=None not in reports.values())
+        unchecked = _Unchecked(has_silent_node=None in reports.values())
+        items = await self._find_items([one for one, _ in followers], reports, outbox, unchecked) if followers else {}
+        await self._announce_removed(subscriptions, items, outbox, unchecked)
         await self._announce_added([one for one, is_entitled in followers if is_entitled], items, outbox)
 
     async def _find_items(
-        self, subscriptions: Sequence[Subscription], reports: FallbackReports, outbox: Outbox
+        self, subscriptions: Sequence[Subscription], reports: FallbackReports, outbox: Outbox, unchecked: _Unchecked
     ) -> dict[str, AttentionItem]:
         """Return the items that are announced or selected, by digest."""
         found: dict[str, AttentionItem] = {}
@@ -68,11 +83,13 @@ class Survey:
         txn = self.transaction()
         txn.on_skipped = self.runtime.on_inconsistent
         steps = 0
-        async for scan in self._list_scans(txn, subscriptions, reports):
+        async for scan in self._list_scans(txn, subscriptions, reports, unchecked):
             async for _, items in scan.run(txn):
                 steps += 1
                 await throttle(steps)
                 for one in items:
+                    if one.reason is Reason.UNCHECKED:
+                        unchecked.bases.add(scan.base)
                     item = AttentionItem(
                         base=scan.base,
                         path=one.subject.path,
@@ -89,7 +106,7 @@ class Survey:
         return found
 
     async def _list_scans(
-        self, txn: Transaction, subscriptions: Sequence[Subscription], reports: FallbackReports
+        self, txn: Transaction, subscriptions: Sequence[Subscription], reports: FallbackReports, unchecked: _Unchecked
     ) -> AsyncIterator[Scan]:
         now = self.runtime.now()
         for scan in (*self.checks.cluster_scans(txn, now), *await fallback_scans(txn, now, reports)):
@@ -101,8 +118,10 @@ class Survey:
             if not (within := [one for one in subscriptions if may_select_below(one, scope.path)]):
                 continue
             table = None
-            async with isolated(txn):
+            async with isolated(txn) as read:
                 table = await find_mount_table(txn, scope)
+            if read.is_skipped:
+                unchecked.namespaces.add(scope.path)
             for path, mount in ({} if table is None else table.mounts).items():
                 if any(may_select_below(one, scope.path + path) for one in within):
                     for scan in self.checks.scans(system, scope, path, mount):
@@ -113,13 +132,12 @@ class Survey:
         subscriptions: Sequence[Subscription],
         items: dict[str, AttentionItem],
         outbox: Outbox,
-        *,
-        has_all_fallbacks: bool,
+        unchecked: _Unchecked,
     ) -> None:
         by_id = {one.id: one for one in subscriptions if selects_type(one, REMOVED)}
         async for digest, announced in paced(list(outbox.announced.items())):
             item = announced.item
-            if digest in items or (item.kind is Kind.DEPENDENCY and not has_all_fallbacks):
+            if digest in items or unchecked.may_hide(item):
                 continue
             recipients = [one for one in announced.recipients if one in by_id and selects_item(by_id[one], item)]
             outbox.add(self._to_message(REMOVED, item), recipients)

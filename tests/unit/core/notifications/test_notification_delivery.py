@@ -16,6 +16,8 @@ from support.virtual.notified_sites import (
 )
 from support.virtual.simulated_sites import Site
 
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.notifications import outbox, records
 from holdfast.core.plugin.walking import walk
 from holdfast.server.telemetry.notifications import NotificationCollector
@@ -27,6 +29,17 @@ APP = f"{SUBSCRIPTIONS}/app"
 async def list_stored(site: Site, folder: str) -> list[str]:
     consensus = site.cluster.running_node().consensus
     return sorted(await walk(Transaction(consensus.raft, consensus.barrier()), folder))
+
+
+async def replace_record(site: Site, path: str, record: bytes = b"damaged") -> bytes:
+    """Overwrite a record, and return the previous one."""
+    consensus = site.cluster.running_node().consensus
+    txn = Transaction(consensus.raft, consensus.barrier())
+    previous = await txn.get(path)
+    assert previous is not None
+    txn.put(path, record)
+    await site.cluster.run(consensus.raft.propose(txn.batch(), timeout_s=5))
+    return previous
 
 
 def read_metric(site: Site, name: str, **labels: str) -> float:
@@ -170,3 +183,33 @@ async def test_writes_reach_no_notification_code_without_a_subscription(inbox: I
     await ask(site, "delete", APP)
     await asyncio.sleep(65)
     assert node.consensus.raft.on_transitions == listener
+
+
+@notified()
+async def test_unreadable_subscription_causes_no_stream_of_writes(inbox: Inbox, site: Site) -> None:
+    raft = site.cluster.running_node().consensus.raft
+    await subscribe(site)
+    path = records.subscription_path("", "app")
+    record = await replace_record(site, path)
+    before = raft.applied_index()
+    await asyncio.sleep(0.5)
+    assert raft.applied_index() - before < 5
+    await replace_record(site, path, record)
+    await put(site, "a")
+    assert (await inbox.take())[-1] == "app kv-v2/data-write secret/data/a"
+
+
+@notified()
+async def test_item_that_cannot_be_checked_has_not_left(inbox: Inbox, site: Site) -> None:
+    issuer = await add_expiring_issuer(site)
+    await subscribe(site, types=["attention/*"], paths=[issuer])
+    assert await inbox.take() == [f"app attention/added {issuer}"]
+    consensus = site.cluster.running_node().consensus
+    table = await find_mount_table(Transaction(consensus.raft, consensus.barrier()), ROOT)
+    folder = table.mounts["pki/"].records(ROOT).removesuffix("/")
+    stored = [f"{folder}/{name}" for name in await list_stored(site, folder)]
+    (path,) = (one for one in stored if one.endswith(issuer.rpartition("/")[2]))
+    record = await replace_record(site, path)
+    assert await inbox.take(65) == []
+    await replace_record(site, path, record)
+    assert await inbox.take(65) == []

@@ -198,3 +198,18 @@ async def test_performance_secondary_has_its_own_subscriptions(inbox: Inbox, lon
     ]
     senders = {(attempt.message["data"]["subscription"], attempt.sender) for attempt in inbox.attempts}
     assert senders == {("app", "london"), ("paris", "paris")}
+
+
+@notified(2)
+async def test_subscription_outlasts_becoming_a_performance_secondary(inbox: Inbox, london: Site, paris: Site) -> None:
+    await allow(paris)
+    await subscribe(paris)
+    await put(paris, "own")
+    assert await inbox.take() == [written("own")]
+    await london.write(f"{PERFORMANCE}/primary/enable")
+    invitation = await london.write(f"{PERFORMANCE}/primary/secondary-token", id="paris")
+    await paris.write(f"{PERFORMANCE}/secondary/enable", token=invitation["token"], confirm="paris")
+    await paris.until(lambda status: status["whole"], PERFORMANCE)
+    assert await inbox.take(10) == [INTERRUPTED]
+    await put(london, "shared")
+    assert await inbox.take() == [written("shared")]
