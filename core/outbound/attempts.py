@@ -35,6 +35,8 @@ class Attempt:
         self.patience_s = patience_s
         self.may_wait_for_user = False
         """Whether the response may need a second factor. A timeout then opens no breaker."""
+        self.is_host_secret = False
+        """Whether an error's text must not be recorded, because that of a certificate names the host."""
         self._address = address
         self._classify = classify
         self._caller = current_caller()
@@ -57,7 +59,7 @@ class Attempt:
         if outcome is Outcome.TIMED_OUT and destinations.clock() - self._began_s < self.patience_s * _TIMER_TOLERANCE:
             outcome = Outcome.ABANDONED
         reason = failed_step(error) or ("timed out" if outcome is Outcome.TIMED_OUT else "connection failed")
-        if outcome is Outcome.FAILED and isinstance(error, http.HttpError):
+        if outcome is Outcome.FAILED and isinstance(error, http.HttpError) and not self.is_host_secret:
             reason = str(error)
         if outcome is Outcome.TIMED_OUT and self.may_wait_for_user:
             outcome = Outcome.UNANSWERED

@@ -110,6 +110,7 @@ class _Call:
         self._allows = None if restriction is None else restriction.allows
         address = url_address(url) if restriction is None else restriction.label
         self._attempt = attempts.Attempt(address, _classify, min(limits.idle_s, attempts.PATIENCE_S))
+        self._attempt.is_host_secret = restriction is not None
         self._start_clock()
 
     def run(self, *, is_repeatable: bool = True) -> http.Response:

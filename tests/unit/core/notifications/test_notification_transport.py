@@ -22,6 +22,7 @@ from holdfast.core.notifications.records import (
     Subscription,
 )
 from holdfast.core.outbound.caller import calling_for
+from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin.attention import Kind, Reason
 from holdfast.core.plugin.requester import Requester
@@ -110,6 +111,15 @@ async def test_redirect_is_not_followed_and_the_response_is_not_quoted(receiver:
 async def test_private_ca_must_be_configured(receiver: WebhookReceiver) -> None:
     assert "ca_cert" in await post(receiver, ca_cert="")
     assert receiver.requests == []
+
+
+async def test_certificate_for_another_name_does_not_reveal_the_host(receiver: WebhookReceiver) -> None:
+    """The status's error is also the cause that the log shows."""
+    receiver.host = receiver.host.replace("localhost", "127.0.0.1")
+    assert "names another host" in await post(receiver, id="mismatch")
+    (status,) = (one for one in resources().destinations.statuses() if one.mount_uuid == "mismatch")
+    assert status.last_error
+    assert "127.0.0.1" not in str(status)
 
 
 def test_names_stay_text_in_a_chat_message() -> None:
