@@ -52,7 +52,8 @@ from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
-from holdfast.core.plugin.requester import requester_of
+from holdfast.core.plugin.requester import Requester, requester_of
+from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.watch.subscription import EVENTS_MOUNT
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
@@ -154,6 +155,8 @@ class NotificationsEngine:
             subscription = await self._set_receiver(ctx, tree, subscription)
         elif ctx.data["ca_cert"] not in (None, subscription.ca_cert):
             raise InvalidArgument("ca_cert decides who receives the messages: send url with it", field="ca_cert")
+        elif before is not None and (before.types, before.paths) != (subscription.types, subscription.paths):
+            _check_owners_rights(ctx, before.owner)
         records.save(tree, subscription.storage_path, subscription)
         return Response() if before else Response(data={"signing_secret": payloads.encode_secret(subscription.key)})
 
@@ -293,6 +296,17 @@ async def _check_named(ctx: HandlerContext) -> None:
         raise PermissionDenied(
             "permission denied: only a wildcard grants this request. Ask an administrator for a rule that names"
             f" {MOUNT}subscriptions/"
+        )
+
+
+def _check_owners_rights(ctx: HandlerContext, owner: Requester) -> None:
+    """A filter selects among what the owner sees, and both the receiver and the count of messages show the result."""
+    caller = requester_of(ctx)
+    is_same_identity = (caller.namespace_uuid, caller.entity_id) == (owner.namespace_uuid, owner.entity_id)
+    if ROOT_POLICY not in caller.policies and not (is_same_identity and set(caller.policies) == set(owner.policies)):
+        raise PermissionDenied(
+            "permission denied: types and paths select among what the owner may see, and the token's entity or policies"
+            " are not the owner's. To become the owner, send url with the change"
         )
 
 

@@ -20,7 +20,7 @@ from support.virtual.notified_sites import (
 from support.virtual.simulated_sites import Site
 
 from holdfast.core.notifications.senders import NOT_ENTITLED
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 APP = f"{SUBSCRIPTIONS}/app"
 BASE = MANAGE + SUBSCRIBE
@@ -53,9 +53,8 @@ async def test_waiting_event_is_checked_again_before_each_attempt(inbox: Inbox, 
 
 @notified()
 async def test_owner_is_whoever_set_the_url(inbox: Inbox, site: Site) -> None:
-    await subscribe(site, paths=["secret/shop/*"], paused=True)
+    await subscribe(site, paused=True)
     other = await create_user(site, "other", BASE + SHOP, display_name="other")
-    await other.write(APP, paths=[])
     with pytest.raises(InvalidArgument, match="send url"):
         await other.write(APP, ca_cert="another CA")
     assert (await ask(site, "read", APP))["owner"] == "root"
@@ -67,6 +66,45 @@ async def test_owner_is_whoever_set_the_url(inbox: Inbox, site: Site) -> None:
     await put(site, "hidden")
     assert await inbox.take() == []
     assert (await ask(site, "read", APP))["owner"] == "token-other"
+
+
+@notified()
+async def test_filters_change_only_with_the_owners_rights_or_with_the_url(inbox: Inbox, site: Site) -> None:
+    wide = BASE + grant("secret/*")
+    await subscribe(await create_user(site, "owner", wide), types=["kv-v2/data-*"], paths=["secret/shop/*"])
+    other = await create_user(site, "other", BASE + SHOP)
+    for change in ({"paths": []}, {"paths": ["secret/shop/a*"]}, {"types": []}):
+        with pytest.raises(PermissionDenied, match="send url"):
+            await other.write(APP, **change)
+    await other.write(APP, paths=["secret/shop/*"], paused=False)
+    await put(site, "hidden")
+    assert await inbox.take() == []
+    await (await create_user(site, "owner", wide)).write(APP, paths=["secret/hidden"])
+    await put(site, "hidden")
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/hidden"]
+    await other.write(APP, url=URL, paths=[])
+    await put(site, "hidden", "shop/db")
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
+
+
+@notified()
+async def test_entity_that_leaves_its_group_loses_the_groups_events(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/policies/acl/owner", policy=BASE)
+    await site.write("sys/policies/acl/shop", policy=SHOP)
+    await site.write("auth/token/roles/person", allowed_entity_aliases=["ada", "bob"], allowed_policies=["owner"])
+    ada, bob = [
+        (await site.cluster.request("update", "auth/token/create/person", {"entity_alias": one}, token=site.token)).auth
+        for one in ("ada", "bob")
+    ]
+    await site.write("identity/group/name/shop", policies=["shop"], member_entity_ids=[ada["entity_id"]])
+    await subscribe(Site(site.cluster, ada["client_token"], {}))
+    with pytest.raises(PermissionDenied, match="send url"):
+        await Site(site.cluster, bob["client_token"], {}).write(APP, paths=["secret/shop/a*"])
+    await put(site, "shop/db")
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
+    await site.write("identity/group/name/shop", member_entity_ids=[bob["entity_id"]])
+    await put(site, "shop/db")
+    assert await inbox.take() == []
 
 
 @notified()
