@@ -142,18 +142,17 @@ class Lister:
         """Return one page of names. Raise NotFound if an unfiltered list is empty."""
         filtered = ctx.data["filtered"]
         name_filter = self.name_filter(ctx)
-        if (
-            filtered
-            or ctx.data["recursive"]
-            or await name_filter.has_list_filter()
-            or await self.omits_names(ctx, view)
-        ):
+        has_list_filter = await name_filter.has_list_filter()
+        if filtered or ctx.data["recursive"] or has_list_filter or await self.omits_names(ctx, view):
             page = await select_page(ctx, partial(self._visible, ctx, view, name_filter), presorted=True)
         else:
             page = await select_names(ctx, view, _storage_folder(ctx))
         if not (page.keys or ctx.data["after"] or filtered):
             raise NotFound("nothing is stored below this path")
-        return Response(data={"keys": page.keys} | ({"more": page.more} if filtered or ctx.data["more"] else {}))
+        facts = {"more": page.more} if filtered or ctx.data["more"] else {}
+        if has_list_filter and ctx.data["more"]:  # whether it hid a name stays unknown
+            facts["has_list_filter"] = True
+        return Response(data={"keys": page.keys, **facts})
 
     def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
         """Yield the names that follow `after` in the order of the request's protocol, without checking permissions."""

@@ -147,7 +147,7 @@ def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) ->
             action.apply(folder.locate(name), result.facts.get("versions", []))
             result.status = Status.DONE
 
-    names, failures = folder.walk()
+    names, failures = folder.walk(app)
     plans = list(process(plan, names, "Checked", len(names)))
     report = Report(app, action.verb, action.past, action.skipped, failures + [result for _, _, result in plans])
     changes = [planned for planned in plans if planned[2].status is Status.PLANNED]

@@ -42,7 +42,7 @@ def export(app: App, path: str, file: str, force: bool, mount: str) -> int:  # n
         raise LocalError("a folder does not fit a .env file. Use a name that ends in .json or .yaml.", field="file")
     report = Report(app, "export", "Exported", "without a current value", [], is_plan_shown=True)
     with open_folder(app, mount, path) as folder:
-        entries = _read_entries(folder, report.results)
+        entries = _read_entries(app, folder, report.results)
         if file == "-":
             for text in format_document(entries, "yaml" if app.format is Format.YAML else "json"):
                 click.echo(text.encode(), nl=False)
@@ -70,7 +70,7 @@ def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> No
         output.keep()
 
 
-def _read_entries(folder: Folder, results: list[Result]) -> Iterator[Entry]:
+def _read_entries(app: App, folder: Folder, results: list[Result]) -> Iterator[Entry]:
     """Yield the secrets that have a value, and add the result of each path to `results`."""
 
     def read(name: str) -> tuple[Result, Entry | None]:
@@ -80,7 +80,7 @@ def _read_entries(folder: Folder, results: list[Result]) -> Iterator[Entry]:
                 return result, Entry(name, data)
         return result, None
 
-    names, failures = folder.walk()
+    names, failures = folder.walk(app)
     results += failures
     for result, entry in process(read, names, "Exported", len(names)):
         results.append(result)

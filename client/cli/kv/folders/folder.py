@@ -14,7 +14,6 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.command_client import QuietClient
 from holdfast.client.cli.kv.folders.report import Result, attempting
 from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
-from holdfast.client.cli.kv.writes import list_plain
 from holdfast.client.cli.progress import ProgressLine
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
@@ -29,6 +28,8 @@ R = TypeVar("R")
 
 BATCH_SIZE = 8
 """How many secrets are processed at once, and so how many values are in memory."""
+
+_PAGE_SIZE = 1000
 
 
 class _FolderClient(QuietClient):
@@ -61,14 +62,14 @@ class Folder:
         location = self.location
         return SecretLocation(location.mount, f"{location.name}/{name}".strip("/"), location.versioned)
 
-    def walk(self) -> tuple[list[str], list[Result]]:
+    def walk(self, app: App) -> tuple[list[str], list[Result]]:
         """Return the sorted names of the secrets, and a failure for each subfolder that cannot be listed.
 
         Each folder is listed separately, because a recursive list silently omits those. Raises NotFound if it is empty.
         """
         names: list[str] = []
         failures: list[Result] = []
-        keys = self._list("")
+        keys, may_hide = self._list("")
         if not keys:
             hint = short_path_hint(self.location)
             raise NotFound(f"no secrets exist below {self.location.path}/. {hint}".rstrip())
@@ -79,25 +80,36 @@ class Folder:
                 names.append(key)
                 continue
             with attempting(Result(f"{self.locate(key).path}/", "list")) as result:
-                keys += self._list(key)
+                below, is_filtered = self._list(key)
+                keys += below
+                may_hide |= is_filtered
             if result.error:
                 failures.append(result)
             progress.print_message(f"Found {len(names):,} secrets")
         progress.end()
+        if may_hide:
+            app.caution(
+                f"a list filter in the token's policies may hide secrets below {self.location.path}/. Hidden secrets"
+                " are left out."
+            )
         return sorted(names), failures
 
-    def _list(self, prefix: str) -> list[str]:
-        location = self.locate(prefix)
-        if location.versioned:
-            keys = self.client.kv.list(location.name, mount=location.mount)
-        else:
-            keys = list_plain(self.client, location, recursive=False, filtered=False)
-        try:
-            return [prefix + key for key in keys]
-        except NotFound as missing:
-            if "nothing is stored" not in missing.message:
-                raise
-            return []
+    def _list(self, prefix: str) -> tuple[list[str], bool]:
+        """Return the keys of a subfolder, and whether a list filter may have hidden others."""
+        path = self.locate(prefix).api_path("metadata")
+        parameters: dict[str, Any] = {"limit": _PAGE_SIZE, "more": True}
+        keys: list[str] = []
+        while True:
+            try:
+                page = self.client.logical.list(path, parameters).data or {}
+            except NotFound as missing:
+                if "nothing is stored" not in missing.message:
+                    raise
+                return [], True  # a folder in which every name is hidden looks empty
+            keys += [prefix + key for key in page["keys"]]
+            if not page["more"]:
+                return keys, bool(page.get("has_list_filter"))
+            parameters["after"] = page["keys"][-1]
 
     def read(self, name: str) -> Current:
         """Read a secret's current version."""

@@ -123,6 +123,11 @@ def test_export_is_private_and_imports_unchanged(any_kv: Mount, file: str) -> No
     assert any_kv(f"import M/app {file}") == "Imported 0 secrets; 3 unchanged.\n"
 
 
+def test_export_reads_every_page(any_kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.client.cli.kv.folders.folder._PAGE_SIZE", 1)
+    assert any_kv.dump() == SECRETS
+
+
 def test_export_replaces_a_file_only_with_force(kv: Mount) -> None:
     Path("out.json").write_text("old")
     Path("out.json").chmod(0o644)
@@ -183,7 +188,7 @@ def test_failed_export_leaves_no_file(kv: Mount, monkeypatch: pytest.MonkeyPatch
 
 
 def test_terminated_export_leaves_no_file(kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Folder, "walk", lambda _folder: signal.raise_signal(signal.SIGTERM))
+    monkeypatch.setattr(Folder, "walk", lambda *_: signal.raise_signal(signal.SIGTERM))
     previous = signal.signal(signal.SIGTERM, signal.SIG_DFL)
     try:
         kv("export M/app out.json", -signal.SIGTERM)
@@ -198,7 +203,10 @@ def test_names_that_a_list_filter_hides_are_neither_shown_nor_deleted(kv: Mount)
       list_scan_response_keys_filter_path = "{kv.name}/shown/{{{{ .key }}}}"
     }}"""
     token = kv.token({"data/*": "read delete", "shown/top": "read"}, rule)
-    assert "shop" not in kv("export M/app -", **token) + kv("delete -recursive M/app", **token)
+    for line in ("export M/app -", "delete -recursive M/app"):
+        output = kv(line, **token)
+        assert "shop" not in output
+        assert "a list filter in the token's policies may hide secrets below M/app/" in output
     assert kv.dump().keys() == {"shop", "shop/db"}
 
 
