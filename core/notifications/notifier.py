@@ -186,6 +186,7 @@ class Notifier:
             raise
         if not recorder.subscriptions:
             self.clear()
+            return IDLE_S
         txn = self._services.transaction()
         may_send = await checked(txn, is_activated(txn), self._services.runtime.on_inconsistent)
         if self._term is not term:
