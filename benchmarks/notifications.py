@@ -49,26 +49,32 @@ def notifications(*, subscriptions: int, rate: int, seconds: float) -> None:
     """
     with open_runner() as run:
         cluster = HttpCluster(run.start(partial(StartedHoldfast, nodes=3, vault_mode=True)))
-        with Client(cluster.sdk()) as client:
-            times_ms = asyncio.run(_Measurement(cluster, client, subscriptions).run(rate, seconds))
+        with cluster.started.cluster.client(token=cluster.root_token) as client:
+            since_commit_ms, since_due_ms = asyncio.run(_Measurement(cluster, client, subscriptions).run(rate, seconds))
         machine = run.describe_machine()
-    shown = "; ".join(f"{times_ms[int(share * (len(times_ms) - 1))]:.0f}" for share in (0.5, 0.95, 0.99))
     paragraphs = [
         "## Notifications",
         results_page.BUSY if machine.shared else "",
         (
             f"Written by `holdfast-bench notifications`: {subscriptions} subscriptions on three nodes, each with its"
             f" own owner, policy and secret, and {rate} writes a second for {seconds:g} s, with TLS on loopback."
-            " Times count from when a write was due, so they include its commit.\n"
+            " A commit counts from the write's response, and its message can arrive before that.\n"
             f"Machine, shared by the nodes, the receiver and the load generator: {machine.text()}.\n"
             f"Measured {run.began} at commit {run.commit}, once."
         ),
         (
             "| measure | target | measured |\n|---|---|---|\n"
-            f"| from a write to its receiver, of {len(times_ms):,}: p50; p95; p99, ms | p95 under 1,000 | {shown} |"
+            f"| from a commit to its receiver, of {len(since_due_ms):,}: p50; p95; p99, ms | p95 under 1,000 |"
+            f" {_summarize(since_commit_ms)} |\n"
+            f"| the same, from when the write was due | | {_summarize(since_due_ms)} |"
         ),
     ]
     click.echo("\n\n".join(filter(None, paragraphs)))
+
+
+def _summarize(times_ms: list[float]) -> str:
+    ordered = sorted(times_ms)
+    return "; ".join(f"{ordered[int(share * (len(ordered) - 1))]:.0f}" for share in (0.5, 0.95, 0.99))
 
 
 class _Measurement:
@@ -80,10 +86,11 @@ class _Measurement:
         self._names = [f"app-{number}" for number in range(count)]
         self._arrivals: dict[tuple[str, int], float] = {}
         """When each message first arrived, by subscription and version."""
+        self._commits: dict[tuple[str, int], float] = {}
         self._unexpected = 0
 
-    async def run(self, rate: int, seconds: float) -> list[float]:
-        """Return the sorted times in milliseconds."""
+    async def run(self, rate: int, seconds: float) -> tuple[list[float], list[float]]:
+        """Return each message's milliseconds since its write was acknowledged, and since that was due."""
         local = self._cluster.started.cluster
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(local.certs_dir / "node-1.crt", local.certs_dir / "node-1.key")
@@ -99,7 +106,8 @@ class _Measurement:
                 await asyncio.sleep(0.1)
         if self._unexpected:
             raise ServerError(f"{self._unexpected} messages were gaps, or named another subscription's secret")
-        return sorted(1000 * (self._arrivals[write] - due_s) for write, due_s in due.items())
+        since_commit_ms = [1000 * max(0.0, self._arrivals[write] - self._commits[write]) for write in due]
+        return since_commit_ms, [1000 * (self._arrivals[write] - due_s) for write, due_s in due.items()]
 
     def _subscribe(self, host: str, ca_cert: str) -> None:
         Notifications(self._client).allow([host], ["127.0.0.1/32"])
@@ -143,4 +151,6 @@ class _Measurement:
 
     def _write(self, name: str) -> tuple[str, int]:
         response = self._client.logical.write(f"secret/data/{name}/db", {"data": {"password": "new"}})
-        return name, int((response.data or {})["version"])
+        write = name, int((response.data or {})["version"])
+        self._commits[write] = time.monotonic()
+        return write

@@ -11,4 +11,4 @@ from holdfast.benchmarks.notifications import notifications
 def test_every_write_is_timed() -> None:
     result = CliRunner().invoke(notifications, ["--subscriptions", "10", "--seconds", "1"], catch_exceptions=False)
     assert result.exit_code == 0, result.output
-    assert "| from a write to its receiver, of 50: p50; p95; p99, ms |" in result.stdout
+    assert "| from a commit to its receiver, of 50: p50; p95; p99, ms |" in result.stdout
