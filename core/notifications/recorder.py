@@ -155,16 +155,17 @@ class Recorder:
         while (until := self._tail.complete_after) > self._position.index:
             keys = self._services.log.list_written_keys(self._position.index, until)
             await self._load_subscriptions()
-            if keys is None or any([self._may_concern(key) async for key in paced(keys)]):
+            if keys is None or any([self._may_concern(key) is not False async for key in paced(keys)]):
                 self._skip_to(replace(self._position, index=until))
             else:
                 self._position = replace(self._position, index=until)
 
-    def _may_concern(self, key: bytes) -> bool:
+    def _may_concern(self, key: bytes) -> bool | None:
+        """Return whether a write may have an event, or None if its keys were replaced, as on a new secondary."""
         try:
             return self._services.source.may_concern(key)
-        except Corruption:  # a cluster that becomes a performance secondary keeps its log, and takes other keys
-            return True
+        except Corruption:
+            return None
 
     def _skip_to(self, position: Position) -> None:
         self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)
@@ -180,7 +181,10 @@ class Recorder:
         async for transition in paced(apply.transitions):
             if transition.key == destinations_key:
                 self._on_change(self.subscriptions)
-            elif self._services.source.may_concern(transition.key):
+            elif (may_concern := self._may_concern(transition.key)) is None:
+                self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)
+                return
+            elif may_concern:
                 self._has_advanced = True
                 await self._record_transition(transition)
 

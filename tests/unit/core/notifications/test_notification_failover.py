@@ -200,8 +200,7 @@ async def test_performance_secondary_has_its_own_subscriptions(inbox: Inbox, lon
     assert senders == {("app", "london"), ("paris", "paris")}
 
 
-@notified(2)
-async def test_subscription_outlasts_becoming_a_performance_secondary(inbox: Inbox, london: Site, paris: Site) -> None:
+async def check_new_performance_secondary(inbox: Inbox, london: Site, paris: Site) -> None:
     await allow(paris)
     await subscribe(paris)
     await put(paris, "own")
@@ -210,6 +209,17 @@ async def test_subscription_outlasts_becoming_a_performance_secondary(inbox: Inb
     invitation = await london.write(f"{PERFORMANCE}/primary/secondary-token", id="paris")
     await paris.write(f"{PERFORMANCE}/secondary/enable", token=invitation["token"], confirm="paris")
     await paris.until(lambda status: status["whole"], PERFORMANCE)
-    assert await inbox.take(10) == [INTERRUPTED]
+    assert INTERRUPTED in await inbox.take(10)
     await put(london, "shared")
     assert await inbox.take() == [written("shared")]
+
+
+@notified(2)
+async def test_subscription_outlasts_becoming_a_performance_secondary(inbox: Inbox, london: Site, paris: Site) -> None:
+    await check_new_performance_secondary(inbox, london, paris)
+
+
+@notified(2)
+async def test_kept_writes_under_replaced_keys_are_a_gap(inbox: Inbox, london: Site, paris: Site) -> None:
+    with mock.patch.object(tail.Tail, "stop"):  # as if the whole copy fell between two steps
+        await check_new_performance_secondary(inbox, london, paris)
