@@ -22,7 +22,9 @@ def list_written_keys(log: LogEntries, after: int, until: int) -> list[bytes] | 
     keys: list[bytes] = []
     for entry in entries:
         for batch in split_batches(entry.payload) if entry.kind is Kind.BATCHES else ():
-            for change in (batch, *(() if batch.replicated is None else batch.replicated.changes)):
+            keys += (put.key for put in batch.puts)
+            keys += batch.deletes
+            for change in () if batch.replicated is None else batch.replicated.changes:
                 keys += (put.key for put in change.puts)
                 keys += change.deletes
     return keys

@@ -200,10 +200,10 @@ class Outbox:
             self._queues[one].append(number)
 
     def _pop(self, subscription_id: str, count: int = 1) -> None:
-        for _ in range(count):
-            number = self._queues[subscription_id].popleft()
+        numbers = [self._queues[subscription_id].popleft() for _ in range(count)]
+        for number in numbers:
             self._release(number)
-        self._update(subscription_id, done=number)
+        self._update(subscription_id, done=numbers[-1])
 
     def _release(self, number: int) -> None:
         self._references[number] -= 1

@@ -95,7 +95,7 @@ class Recorder:
             if written >= _WRITES_PER_STEP:
                 return True
             await self._record_apply(apply)
-            self._position = replace(self._position, index=apply.index)
+            self._position = replace(self._position, index=apply.last_index)
             written += len(apply.transitions)
         return False
 
@@ -121,11 +121,13 @@ class Recorder:
     async def _load(self, txn: Transaction, here: Position) -> Position:
         await self._load_subscriptions()
         await self._outbox.load(txn, self.subscriptions)
-        async with isolated(txn):
-            starts = [subscription.start for subscription in self.subscriptions.values()]
-            first = min(starts, key=lambda start: (start.history_id == here.history_id, start.index), default=here)
-            return await records.find(txn, POSITION, Position) or first
-        return self._position  # the record cannot be read, and this position belongs to no log
+        stored = None
+        async with isolated(txn) as item:
+            stored = await records.find(txn, POSITION, Position)
+        if item.is_skipped:
+            return self._position  # it belongs to no log
+        starts = [subscription.start for subscription in self.subscriptions.values()]
+        return stored or min(starts, key=lambda start: (start.history_id == here.history_id, start.index), default=here)
 
     async def _load_subscriptions(self) -> None:
         """Read the subscriptions, and delete those of deleted namespaces."""

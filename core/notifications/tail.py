@@ -30,8 +30,7 @@ class Log(Protocol):
 class Apply(NamedTuple):
     """The writes of the entries that were applied together."""
 
-    index: int
-    """That of the last entry."""
+    last_index: int
     transitions: Sequence[Transition]
     size_bytes: int
 
@@ -70,11 +69,11 @@ class Tail:
 
     def list_after(self, index: int) -> list[Apply]:
         """Return the applies that end after an index. The first may begin before it."""
-        return list(takewhile(lambda apply: apply.index > index, reversed(self._applies)))[::-1]
+        return list(takewhile(lambda apply: apply.last_index > index, reversed(self._applies)))[::-1]
 
     def trim(self, index: int) -> None:
         """Drop the writes up to an index."""
-        while self._applies and self._applies[0].index <= index:
+        while self._applies and self._applies[0].last_index <= index:
             self._drop_oldest()
 
     def _note(self, transitions: Sequence[Transition]) -> None:
@@ -89,4 +88,4 @@ class Tail:
     def _drop_oldest(self) -> None:
         dropped = self._applies.popleft()
         self._size_bytes -= dropped.size_bytes
-        self.complete_after = dropped.index
+        self.complete_after = dropped.last_index

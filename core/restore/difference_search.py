@@ -74,7 +74,7 @@ class DifferenceSearch:
     replaced: State
     snapshot: State
     now: datetime
-    tolerating_errors: Callable[[], AbstractContextManager[None]]
+    tolerating_errors: Callable[[], AbstractContextManager[None, bool]]
     add: Callable[[dict[str, bytes]], None]
     bytes_max: int
     past: Past

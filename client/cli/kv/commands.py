@@ -220,7 +220,7 @@ def patch(
 @mount_option
 @field_option
 @pass_app
-def get(app: App, path: str, version: int, export: str | None, mount: str, field: str, **flags: Any) -> None:
+def get(app: App, /, path: str, version: int, export: str | None, mount: str, field: str, **flags: Any) -> None:
     """Read a secret.
 
     \b
@@ -336,7 +336,7 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
 @permanent_option
 @yes_option
 @pass_app
-def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
+def delete(app: App, /, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Soft-delete versions of a secret.
 
     The default is the current version. `kv undelete -versions=N` restores deleted versions. On a KV version 1 mount,
@@ -380,7 +380,7 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str, **f
 @preview_option
 @yes_option
 @pass_app
-def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
+def undelete(app: App, /, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Restore soft-deleted versions of a secret.
 
     \b
@@ -414,7 +414,7 @@ def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str, *
 @permanent_option
 @yes_option
 @pass_app
-def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
+def destroy(app: App, /, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Permanently destroy versions of a secret.
 
     \b
