@@ -74,7 +74,7 @@ class DifferenceSearch:
     replaced: State
     snapshot: State
     now: datetime
-    tolerating_errors: Callable[[], AbstractContextManager[None, bool]]
+    tolerating_errors: Callable[[], AbstractContextManager[None]]
     add: Callable[[dict[str, bytes]], None]
     bytes_max: int
     past: Past
@@ -206,7 +206,7 @@ class DifferenceSearch:
                 stored[hold_path(difference.mount.prefix, difference.path, digest)] = encode_hold(self.now)
             self.add(stored)
             return True
-        return False
+        return False  # type: ignore[unreachable]  # an error was tolerated
 
     def _was_adopted(self, mount: MountRef, changed: ChangedObject) -> bool:
         """Return whether an object may be disabled only because a repair adopted it so, from the snapshot's history."""
