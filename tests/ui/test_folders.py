@@ -148,7 +148,7 @@ def test_denied_secrets_and_folders_are_named(ui: Ui, api: Api) -> None:
         put(api, f"part/{name}", key=name)
     api.delete("whole/data/part/gone")
     policy = rule("whole/*") + rule("whole/data/part/closed", '"deny"') + rule("whole/metadata/part/hidden/*", '"deny"')
-    token = api.create_token("part", policy)
+    token = api.create_token("part", policy + rule("whole/delete/*", '"deny"'))
     ui.open("/secrets/whole/part/?view=export", token=token)
     name, text = export(ui)
     assert (name, json.loads(text)) == ("part-incomplete.json", {"open": {"key": "open"}})
@@ -160,6 +160,20 @@ def test_denied_secrets_and_folders_are_named(ui: Ui, api: Api) -> None:
     ui.click("Preview")
     ui.click("Delete 2 secrets")
     ui.expect_text("2 denied, 1 deleted, 1 skipped")
+
+
+@pytest.mark.exhaustive
+def test_list_filter_is_reported(ui: Ui, api: Api) -> None:
+    for name in ("shown", "hidden"):
+        put(api, f"filtered/{name}", key=name)
+    listing = """path "whole/metadata/*" {
+      capabilities = ["list"]
+      list_scan_response_keys_filter_path = "whole/data/filtered/{{ .key }}"
+    }"""
+    token = api.create_token("filtered", rule("whole/data/filtered/shown") + listing)
+    ui.open("/secrets/whole/filtered/?view=export", token=token)
+    assert list(json.loads(export(ui)[1])) == ["shown"]
+    ui.expect_text("may hide secrets")
 
 
 def test_undelete_takes_only_later_deletions_and_destroy_needs_the_path(ui: Ui, api: Api) -> None:
@@ -193,6 +207,28 @@ def test_undelete_takes_only_later_deletions_and_destroy_needs_the_path(ui: Ui, 
     ui.expect_text("3 destroyed")
     assert [one["destroyed"] for one in api.read("whole/metadata/tree/a")["versions"].values()] == [True, True, False]
     assert get(api, "tree") == get(api, "treetop") == {"key": "value"}
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("verb", ["Delete", "Destroy", "Import"])
+def test_secret_that_changes_after_the_preview_is_kept(ui: Ui, api: Api, verb: str) -> None:
+    for name in ("written", "deep/recreated", "same"):
+        put(api, f"{verb}/{name}", key="previewed")
+    ui.open(f"/secrets/whole/{verb}/?view={verb.lower()}")
+    if verb == "Import":
+        preview_import(ui, b'{"written": {}, "deep/recreated": {}, "same": {}}')
+    else:
+        ui.click("Preview")
+    ui.expect_text("3 to ")
+    if verb == "Destroy":
+        ui.fill("Type whole/Destroy/ to confirm", "whole/Destroy/")
+    api.delete(f"whole/metadata/{verb}/deep/recreated")
+    for name in ("written", "deep/recreated"):
+        put(api, f"{verb}/{name}", key="theirs")
+    ui.click(f"{verb} 3 secrets")
+    expect(row(ui, "deep/recreated")).to_contain_text("changed since the preview")
+    assert get(api, f"{verb}/written") == get(api, f"{verb}/deep/recreated") == {"key": "theirs"}
+    assert not get(api, f"{verb}/same")
 
 
 @pytest.mark.exhaustive

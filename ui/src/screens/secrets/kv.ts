@@ -28,6 +28,8 @@ export interface Version {
 }
 
 export interface Metadata {
+  /** A secret that is created again gets another ID. */
+  id: string;
   current_version: number;
   created_time: string;
   deleted_time: string;
@@ -123,7 +125,7 @@ export function listFolder(folder: Item, after = ""): Promise<Listing> {
   return listing;
 }
 
-export interface Summary extends Pick<Metadata, "deleted_time" | "description"> {
+export interface Summary extends Pick<Metadata, "id" | "deleted_time" | "description"> {
   name: string;
   current: (Version & { has_value: boolean }) | null;
   rotation: { enabled: boolean; problem: string } | null;

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { useUnsavedWarning } from "../../../app/router";
-import { Alert, Badge, Button, Card, Empty, Form, Table, TextField, type Tone } from "../../../components";
+import { Alert, Badge, Button, Card, Empty, Form, Table, TextField, type Tone, toast } from "../../../components";
 import { formatCount } from "../../../lib/format";
 import { announceChange } from "../kv";
 import { Job, type Outcome, type Progress } from "./job";
@@ -23,7 +23,11 @@ export function useJob(): { run: <T>(work: (job: Job) => Promise<T>) => Promise<
       setProgress(next);
     });
     setProgress({ label: "Starting", done: 0 });
-    return work(running.current).finally(() => setProgress(undefined));
+    const job = running.current;
+    return work(job).finally(() => {
+      setProgress(undefined);
+      if (job.metListFilter) toast("A list filter in your policies may hide secrets, which are left out.", "danger");
+    });
   };
   return { run, progress: progress && <ProgressBar {...progress} onStop={() => running.current?.stop()} /> };
 }

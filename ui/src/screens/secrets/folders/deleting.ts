@@ -1,11 +1,20 @@
-import { api } from "../../../api/client";
+import { ApiError, api, isDenied, needsChallenge } from "../../../api/client";
 import { formatCount, formatTime } from "../../../lib/format";
-import { apiPath, type Item, readMetadata, readSummaries, type Summary } from "../kv";
+import { apiPath, type Item, nameOf, parentOf, readMetadata, readSummaries, type Summary } from "../kv";
 import { below, type Job, type Outcome } from "./job";
 
 const VERSIONS_PER_REQUEST = 1000;
 
-type State = Pick<Summary, "current" | "deleted_time">;
+const CHANGED = "It has changed since the preview, and was left as it is.";
+
+type State = Pick<Summary, "id" | "current" | "deleted_time">;
+
+/** Throw unless a secret still has its previewed state. */
+async function requireState({ signal }: Job, secret: Item, previewed: State): Promise<void> {
+  const [latest] = await readSummaries({ ...secret, path: parentOf(secret.path) }, [nameOf(secret.path)], signal);
+  const describe = ({ id, current }: State) => [id, current?.version, current?.deletion_time].join();
+  if (!latest || describe(latest) !== describe(previewed)) throw new ApiError(409, CHANGED);
+}
 
 /** List a folder, and plan each secret from its state. The state is undefined if the token may not know it. */
 async function planByState(
@@ -23,22 +32,29 @@ async function planByState(
   return failures.concat(names.map((name) => planned.get(name) ?? plan(name, undefined)));
 }
 
-function changeOf(secret: Item, action: "undelete" | "destroy", versions: number[], status: string) {
-  return async ({ signal }: Job) => {
-    for (let start = 0; start < versions.length; start += VERSIONS_PER_REQUEST) {
-      const body = { versions: versions.slice(start, start + VERSIONS_PER_REQUEST) };
-      await api.write(apiPath(secret, action), body, { signal });
-    }
-    return status;
-  };
+/** Delete the previewed version. A policy may grant only the deletion of the current version. */
+async function deleteVersion({ signal }: Job, secret: Item, version: number): Promise<void> {
+  try {
+    await api.write(apiPath(secret, "delete"), { versions: [version] }, { signal });
+  } catch (error) {
+    if (!isDenied(error) || needsChallenge(error)) throw error;
+    await api.delete(apiPath(secret, "data"), { signal });
+  }
 }
 
 /** Plan to delete each current version or, on a mount without versions, each secret. */
 export function planDelete(job: Job, folder: Item): Promise<Outcome[]> {
   return planByState(job, folder, (name, state) => {
     if (state && !state.current?.has_value) return { name, status: "skipped", note: "It has no value to delete." };
-    const change = async ({ signal }: Job) => {
-      await api.delete(apiPath(below(folder, name), "data"), { signal });
+    if (!state && folder.mount.versioned) {
+      return { name, status: "denied", failed: true, note: "You cannot read its metadata." };
+    }
+    const secret = below(folder, name);
+    const change = async (job: Job) => {
+      if (state?.current) {
+        await requireState(job, secret, state);
+        await deleteVersion(job, secret, state.current.version);
+      } else await api.delete(apiPath(secret, "data"), { signal: job.signal });
       return "deleted";
     };
     return { name, status: "delete", change };
@@ -57,7 +73,12 @@ export function planUndelete(job: Job, folder: Item, since: Date): Promise<Outco
     const deleted = new Date(current.deletion_time);
     const note = `Version ${current.version} was deleted ${formatTime(deleted)}.`;
     if (deleted < since) return skip(note);
-    const change = changeOf(below(folder, name), "undelete", [current.version], "undeleted");
+    const secret = below(folder, name);
+    const change = async (job: Job) => {
+      await requireState(job, secret, state);
+      await api.write(apiPath(secret, "undelete"), { versions: [current.version] }, { signal: job.signal });
+      return "undeleted";
+    };
     return { name, status: "undelete", note, change };
   });
 }
@@ -70,7 +91,15 @@ export async function planDestroy(job: Job, folder: Item): Promise<Outcome[]> {
     const metadata = await readMetadata(secret, job.signal);
     const versions = metadata.versions.filter(({ destroyed }) => !destroyed).map(({ version }) => version);
     if (!versions.length) return { name, status: "skipped", note: "It has no version to destroy." };
-    const change = changeOf(secret, "destroy", versions, "destroyed");
+    const { id } = metadata;
+    const change = async ({ signal }: Job) => {
+      if ((await readMetadata(secret, signal)).id !== id) throw new ApiError(409, CHANGED);
+      for (let start = 0; start < versions.length; start += VERSIONS_PER_REQUEST) {
+        const body = { versions: versions.slice(start, start + VERSIONS_PER_REQUEST) };
+        await api.write(apiPath(secret, "destroy"), body, { signal });
+      }
+      return "destroyed";
+    };
     return { name, status: "destroy", note: `${formatCount(versions.length, "version")}.`, change };
   };
   const items = names.map((name) => ({ name }));

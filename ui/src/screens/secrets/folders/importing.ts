@@ -58,22 +58,22 @@ function describeKeys(older: JsonObject, newer: JsonObject): string {
     .join(" ");
 }
 
-/** Return a write that fails if the secret no longer has the previewed version or, without versions, data. */
+/** Return a write that fails if the secret no longer has the previewed version and data. */
 function writerOf(secret: Item, data: JsonObject, expected: { data?: JsonObject; version: number }, status: string) {
+  const { versioned } = secret.mount;
   return async (job: Job): Promise<string> => {
-    if (secret.mount.versioned) {
-      try {
-        await writeContents(secret, data, expected.version, job.signal);
-        return status;
-      } catch (error) {
-        if (!isCasConflict(error)) throw error;
-      }
+    // Check-and-set misses a deletion and a recreated secret, and a mount without versions has none.
+    const before = versioned && !expected.version ? expected : await readStored(job, secret);
+    if (isEqual(before.data, data)) return "unchanged";
+    if (!isEqual(before.data, expected.data)) throw new ApiError(409, CONFLICT);
+    try {
+      await writeContents(secret, data, versioned ? expected.version : undefined, job.signal);
+      return status;
+    } catch (error) {
+      if (!isCasConflict(error)) throw error;
     }
-    const latest = await readStored(job, secret);
-    if (isEqual(latest.data, data)) return "unchanged";
-    if (secret.mount.versioned || !isEqual(latest.data, expected.data)) throw new ApiError(409, CONFLICT);
-    await writeContents(secret, data, undefined, job.signal);
-    return status;
+    if (isEqual((await readStored(job, secret)).data, data)) return "unchanged";
+    throw new ApiError(409, CONFLICT);
   };
 }
 
@@ -98,14 +98,13 @@ export async function planImport(
       if (stored.data && !versioned && !overwrite) {
         return { name, status: "skipped", failed: true, note: "It has other values, and overwriting is not selected." };
       }
-      const expected = versioned ? { version: stored.version } : stored;
       const lost = !versioned && stored.data ? "The old values are lost." : undefined;
       return {
         name,
         status: stored.data ? "update" : "create",
         note,
         warning: stored.version ? await describeDropped(job, secret, config) : lost,
-        change: writerOf(secret, data, expected, stored.data ? "updated" : "created"),
+        change: writerOf(secret, data, stored, stored.data ? "updated" : "created"),
       };
     },
   );

@@ -49,6 +49,8 @@ export function failureOf(name: string, error: unknown): Outcome {
 export class Job {
   /** Keeps requests from prompting for each secret. It never aborts, so the result of a sent write is known. */
   readonly signal = new AbortController().signal;
+  /** Whether a policy's list filter may have hidden names from the job. */
+  metListFilter = false;
   private readonly namespace = currentNamespace();
   private readonly token = session.value?.token;
   private ending?: Error;
@@ -100,8 +102,10 @@ export class Job {
     let after: string | undefined = "";
     while (after !== undefined) {
       this.check();
-      const query: { limit: number; after: string } = { limit: LIST_LIMIT, after };
-      const { keys } = await api.list(apiPath(folder, "metadata"), { query, signal: this.signal });
+      const query: { limit: number; after: string; more: true } = { limit: LIST_LIMIT, after, more: true };
+      const page = await api.list(apiPath(folder, "metadata"), { query, signal: this.signal });
+      const { keys } = page;
+      this.metListFilter ||= "has_list_filter" in page;
       yield keys;
       after = keys[LIST_LIMIT - 1];
     }
