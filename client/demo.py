@@ -45,14 +45,15 @@ DRAWS = 4
     show_default=True,
     help="Directory of the cluster's files.",
 )
-def main(nodes: int, directory: Path) -> None:
+@click.option("--vault-mode", is_flag=True, help="Create the cluster in Vault mode. An existing one is not changed.")
+def main(nodes: int, directory: Path, *, vault_mode: bool = False) -> None:
     """Start a demo cluster on loopback and show its state until Ctrl-C.
 
     Example: python -m holdfast.client.demo --nodes 5
     """
     signal.signal(signal.SIGTERM, _interrupt)
     try:
-        with _cluster(directory, nodes) as cluster:
+        with _cluster(directory, nodes, vault_mode=vault_mode) as cluster:
             demo = Demo(cluster)
             with contextlib.suppress(KeyboardInterrupt):
                 demo.bring_up()
@@ -68,7 +69,7 @@ def main(nodes: int, directory: Path) -> None:
 
 
 @contextlib.contextmanager
-def _cluster(directory: Path, nodes: int) -> Iterator[LocalCluster]:
+def _cluster(directory: Path, nodes: int, *, vault_mode: bool) -> Iterator[LocalCluster]:
     if LocalCluster.exists(directory):
         cluster = LocalCluster.open(directory)
         if port := next(filter(None, (node.taken_port() for node in cluster.nodes)), None):
@@ -83,14 +84,17 @@ def _cluster(directory: Path, nodes: int) -> Iterator[LocalCluster]:
             yield cluster
         return
     print(f"creating a demonstration cluster of {nodes} nodes in {directory}/ (certificates, configurations)")
-    with new_cluster(directory, nodes, _ports(nodes)) as cluster:
+    with new_cluster(directory, nodes, _ports(nodes), vault_mode=vault_mode) as cluster:
         yield cluster
 
 
-def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalCluster:
+def new_cluster(directory: Path, nodes: int, ports: Sequence[int], *, vault_mode: bool = False) -> LocalCluster:
     """Create and start a cluster, retrying with other ports if another program takes one first."""
     for draw in range(DRAWS):
         cluster = LocalCluster.create(directory, nodes, ports=ports if draw == 0 else ())
+        if vault_mode:
+            for node in cluster.nodes:
+                node.config_file.write_text(node.config_file.read_text() + "vault_mode: true\n")
         cluster.start()
         try:
             cluster.wait_listening(STARTUP_S, metrics=True)
@@ -211,6 +215,8 @@ class Demo:
             f" {self.cluster.directory}/ (mode 0600).\nOn a real cluster, give each share to a different"
             " person and store none of them with the data."
         )
+        if result.vault_mode:
+            print("Vault mode is on: this cluster uses Vault's rules and defaults. See docs/reference/vault-mode.md.\n")
 
     def _enable_audit_log(self) -> None:
         """Enable a small, rotated audit log for audit search, unless the cluster has had one."""

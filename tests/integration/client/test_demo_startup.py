@@ -46,7 +46,9 @@ def test_slow_and_interrupted_setup_is_completed(
             with pytest.raises(KeyboardInterrupt):
                 Demo(cluster).bring_up()
         Demo(cluster).bring_up()
-        assert "password correct-horse-battery-staple" in " ".join(capfd.readouterr().out.split())
+        printed = " ".join(capfd.readouterr().out.split())
+        assert "password correct-horse-battery-staple" in printed
+        assert "Vault mode is on" not in printed, "a cluster has the mode only on request"
         assert (tmp_path / "demo/audit/node-1.log").stat().st_size
 
         commands: list[tuple[str, ...]] = []
