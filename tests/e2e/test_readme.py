@@ -1,4 +1,4 @@
-"""The README, as a newcomer follows it: `make run` in one terminal, its blocks pasted into another."""
+"""The README and the demo cluster's page: `make run` in one terminal, their blocks pasted into another."""
 
 import os
 import re
@@ -13,14 +13,22 @@ import pytest
 from support.processes.leftovers import processes_of
 
 ROOT = Path(__file__).resolve().parents[2]
+PAGES = ("README.md", "docs/getting-started/demo-cluster.md")
 BRING_UP_S = 120.0
 
 
 def block(name: str) -> str:
-    """Return the README's shell block after `<!-- try: name -->`."""
-    found = re.search(rf"<!-- try: {name} -->\n```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
-    assert found, f"README.md has no block '{name}'"
+    """Return the shell block after `<!-- try: name -->`."""
+    text = "".join((ROOT / page).read_text() for page in PAGES)
+    found = re.search(rf"<!-- try: {name} -->\n```sh\n(.*?)```", text, re.DOTALL)
+    assert found, f"none of {PAGES} has the block '{name}'"
     return found[1]
+
+
+def make_run_command() -> list[str]:
+    """Return the command of `make run`, for three nodes."""
+    (arguments,) = re.findall(r"/python (-m holdfast\.client\.demo.*)", (ROOT / "Makefile").read_text())
+    return [sys.executable, *arguments.replace("$(NODES)", "3").split()]
 
 
 class Demonstration:
@@ -30,9 +38,7 @@ class Demonstration:
         self.folder = folder
         self.output = folder / "output"
         with self.output.open("ab") as sink:
-            self.process = subprocess.Popen(
-                [sys.executable, "-m", "holdfast.client.demo"], cwd=folder, stdout=sink, stderr=sink
-            )
+            self.process = subprocess.Popen(make_run_command(), cwd=folder, stdout=sink, stderr=sink)
 
     def printed(self) -> str:
         return self.output.read_text()
@@ -81,12 +87,16 @@ def test_readme_demo_serves_fails_over_and_resumes(demonstration: Demonstration,
     assert len(re.findall(r"share \d  \S+", shown)) == 5
     assert "WARNING" in shown
     assert "admin" in shown
+    assert "Vault mode is on" in shown
     for private in (".demo/INSECURE-shares.txt", ".demo/env.sh"):
         assert (tmp_path / private).stat().st_mode & 0o777 == 0o600
 
+    application = demonstration.paste(block("run"))
+    assert application.returncode == 0, application.stderr
+    assert application.stdout.endswith("my key is s3cr3t\n")
+
     used = demonstration.paste(block("use"))
     assert used.returncode == 0, used.stderr
-    assert "s3cr3t" in used.stdout
     assert "correct-horse-battery-staple" in used.stdout
     assert used.stdout.count("node-") >= 3
 
