@@ -84,6 +84,31 @@ def test_operations_manual_has_a_heading_for_standard_term(term: str) -> None:
     assert any(heading.search(page.read_text()) for page in tracked("docs/operations/*.md"))
 
 
+ADVISORY_PAGES = sorted(ROOT.glob("docs/advisories/[0-9]*.md"))
+ADVISORY_FIELDS = ["Severity", "Affected releases", "Precondition", "Effect", "How to check", "What to do"]
+
+
+def test_advisory_ids_are_unique_and_have_no_gaps() -> None:
+    ids = sorted(found for page in ADVISORY_PAGES for found in re.findall(r"(?m)^## (.*)", page.read_text()))
+    assert ids
+    assert ids == [f"HF-{number:03}" for number in range(1, len(ids) + 1)]
+
+
+@pytest.mark.parametrize("page", ADVISORY_PAGES, ids=lambda page: page.stem)
+def test_advisories_are_complete_and_listed(page: Path) -> None:
+    opening, *advisories = page.read_text().split("\n## ")
+    rows = []
+    for advisory in advisories:
+        name, title, *_ = advisory.splitlines()
+        fields = dict(re.findall(r"(?m)^- \*\*(.+?):\*\* (\S.*)", advisory))
+        assert list(fields) == ADVISORY_FIELDS, name
+        assert fields["Severity"] in ("critical", "high", "medium", "low"), name
+        rows.append(f"| [{name}](#{name.lower()}) | {fields['Severity']} | {title.strip('*.')} |")
+    assert re.findall(r"(?m)^\| \[.*", opening) == rows
+    for index in (ROOT / "SECURITY.md", page.with_name("README.md")):
+        assert f"{page.name})" in index.read_text(), f"link to the page in {index.name}"
+
+
 def command_lines(page: Path) -> Iterator[tuple[list[str], bool]]:
     """A page's `holdfast` and `holdfastd` commands without shell syntax, and whether each is in a code block.
 
