@@ -188,32 +188,37 @@ async def _restore(world: World, site: Site) -> Site:
     # One history's deletion also covers the versions that were adopted from another.
     if ids := [difference["id"] for difference in await _differences(world, site) if difference["action"] == "retire"]:
         await site.write(f"{REPAIR}/apply", ids=ids, retire_revived=True)
+    settled = set()  # dismissed last, because that also discards the other steps of a difference
     for difference in await _differences(world, site):
         if difference["action"] == "manual" and "only the safety copy" in difference["detail"]:
-            await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])  # the ledger has the key as deleted
+            settled.add(difference["id"])  # the ledger has the key as deleted
             continue
         if difference["action"] == "manual" and "repeat that change" in difference["detail"]:
             await _repeat_retirement(world, site, difference)
+            settled.add(difference["id"])
             continue
         if difference["action"] != "recover":
             raise Violation(f"repair: {difference} remains")
         if "-recover-as=" in difference["detail"]:
-            await _decide(world, site, difference)
+            if not await _adopt_if_missed(world, site, difference):
+                settled.add(difference["id"])
             continue
         await _recover(world, site, difference["path"], partial(site.write, f"{REPAIR}/apply", ids=[difference["id"]]))
+    if ids := sorted(settled.intersection(difference["id"] for difference in await _differences(world, site))):
+        await site.write(f"{REPAIR}/dismiss", ids=ids)
     if remaining := await _differences(world, site):
         raise Violation(f"repair: {remaining} remain")
     return site
 
 
-async def _decide(world: World, site: Site, difference: dict[str, Any]) -> None:
-    """One history deleted a key that the other changed or replaced. Take it if clients miss it."""
+async def _adopt_if_missed(world: World, site: Site, difference: dict[str, Any]) -> bool:
+    """One history deleted a key that the other changed or replaced. Return whether clients missed it."""
     world.counts["unordered differences"] += 1
     entries = [entry for entry in world.entries if entry.path == difference["path"] and world.should_work(entry)]
     if all([await entry.works(site) for entry in entries]):
-        await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])
-    else:
-        await site.write(f"{REPAIR}/apply", ids=[difference["id"]], recover_as=difference["path"].rpartition("/")[2])
+        return False
+    await site.write(f"{REPAIR}/apply", ids=[difference["id"]], recover_as=difference["path"].rpartition("/")[2])
+    return True
 
 
 async def _repeat_retirement(world: World, site: Site, difference: dict[str, Any]) -> None:
@@ -222,8 +227,6 @@ async def _repeat_retirement(world: World, site: Site, difference: dict[str, Any
     for entry in await world.working(site, difference["path"]):
         if not world.should_work(entry):
             await site.write(f"{entry.path.replace('keys', 'versions')}/{entry.version}", enabled=False)
-    if difference["id"] in [one["id"] for one in await _differences(world, site)]:
-        await site.write(f"{REPAIR}/dismiss", ids=[difference["id"]])
 
 
 async def _differences(world: World, site: Site) -> list[dict[str, Any]]:
