@@ -142,13 +142,20 @@ class _KeyMerge:
         self._added: list[int] = []
         self._own: set[int] = set()
         """The serving versions that the other history never had, and so cannot have retired."""
+        self._placeholders: set[int] = set()
+        """The serving versions in whose place the other history has only the copy that fills a gap."""
 
     async def run(self) -> None:
         """Propose each step, and store the result."""
         merge = self._merge
         in_both = sorted(self._available & self._key.versions.keys())
         colliding = [number async for number in paced(in_both) if await self._collides(number)]
+        self._placeholders = {number async for number in paced(colliding) if await self._is_placeholder(number)}
+        colliding = [number for number in colliding if number not in self._placeholders]
         self._own.update(colliding)
+        for number in self._placeholders:  # the trimmed version was older than the one that was copied
+            if self._key.versions[number].created > self._other.versions[number].created:
+                self._own.add(number)
         for number, version in self._key.versions.items():
             is_later = number > self._other.latest or version.created >= merge.context.forked
             if is_later and number not in self._other.versions:
@@ -181,6 +188,18 @@ class _KeyMerge:
         if serving.has_private != other.has_private or path not in self._merge.changed:
             return False
         return await self._merge.serving.get(path) != self._merge.changed[path]
+
+    async def _is_placeholder(self, number: int) -> bool:
+        """Return whether an adoption filled the other history's number with a copy, because its version was trimmed."""
+        other = self._other
+        version = other.versions[number]
+        following = other.versions.get(number + 1)
+        if other.in_hsm or following is None:
+            return False
+        if (version.created, version.public) != (following.created, following.public):
+            return False
+        view = self._merge.other
+        return await view.get(_material_path(other, number)) == await view.get(_material_path(other, number + 1))
 
     async def _adopt_versions(self) -> None:
         key = self._key
@@ -224,13 +243,13 @@ class _KeyMerge:
                 self._added.append(number)
 
     def _shared_versions(self) -> list[int]:
-        return sorted((self._available & self._key.versions.keys()) - self._own)
+        return sorted((self._available & self._key.versions.keys()) - self._own - self._placeholders)
 
     async def _retire_versions(self) -> None:
         merge = self._merge
         key = self._key
         ceiling = min(self._own, default=key.latest)
-        retired = sorted(_usable(key) - _usable(self._other) - self._own)
+        retired = sorted(_usable(key) - (_usable(self._other) - self._placeholders) - self._own)
         if retired and merge.propose(Step.RETIRE, f"version {format_ranges(retired)} was retired"):
             key = _with_minimum(key, min(self._other.min_decryption, ceiling))
             key = _with_attributes(key, _usable(key).intersection(retired), enabled=False)

@@ -186,6 +186,40 @@ async def test_repaired_deletion_ends_when_the_key_is_enabled(site: Site) -> Non
     assert await listed(site) == []
 
 
+async def adopt_after_a_trim(site: Site) -> tuple[bytes, bytes]:
+    """Adopt version 3 without the trimmed version 2. Return the snapshots from before and after version 2."""
+    monday = await save(site)
+    await asyncio.sleep(2)
+    await site.write(f"{KEY}/rotate")
+    tuesday = await save(site)
+    await site.write(f"{KEY}/rotate")
+    await site.write(f"{KEY}/config", min_decryption_version=3, min_encryption_version=3)
+    await site.write(f"{KEY}/trim", min_available_version=3)
+    await restore(site, monday)
+    await send_differences(site, adopt_keys=True, retire_revived=True)
+    return monday, tuesday
+
+
+@on_one_node
+async def test_version_that_was_trimmed_before_an_adoption_is_listed_as_retired(site: Site) -> None:
+    _, tuesday = await adopt_after_a_trim(site)
+    await restore(site, tuesday)
+    details = {entry["action"]: entry["detail"] for entry in (await read(site, REPAIR))["differences"]}
+    assert details["manual"].startswith("version 1-2 was retired")
+    assert details["recover"].startswith("version 3-4 was created")
+
+
+@on_one_node
+async def test_new_version_with_the_number_of_a_trimmed_one_is_not_retired(site: Site) -> None:
+    monday, _ = await adopt_after_a_trim(site)
+    await restore(site, monday)
+    await site.write(f"{KEY}/rotate")
+    await send_differences(site, adopt_keys=True, retire_revived=True)
+    assert await listed(site) == []
+    assert (await read(site, KEY))["min_decryption_version"] == 2
+    assert (await read(site, "transit/versions/x/2"))["enabled"]
+
+
 @on_one_node
 async def test_return_keeps_the_mfa_key_of_its_own_history(site: Site) -> None:
     factor = await start_mfa(site)
