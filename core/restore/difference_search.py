@@ -120,12 +120,17 @@ class DifferenceSearch:
     async def _load_deletion(self, digest: str) -> None:
         txn = self.replaced.begin()
         deletion = await records.find(txn, f"{PREFIX}/{DISABLED}/{digest}", RepeatedDeletion)
-        if deletion is None or not await deletion.is_in_effect(txn):
+        if deletion is None or await txn.get(f"{PREFIX}/{DIFFERENCES}/{digest}"):  # an open difference has it
             return
         difference = deletion.difference
-        key = (difference.mount.prefix, difference.rule_name)
-        if await txn.get(f"{PREFIX}/{DIFFERENCES}/{digest}") is None:  # otherwise that difference has the deletion
-            self._deletions[key].append((difference, deletion.to_object()))
+        rule = difference.find_rule(self.plugins)
+        if rule is None:
+            raise FailedPrecondition("this node lacks the plugin")
+        changed = deletion.to_object()
+        plan = await self._plan(self.replaced, rule, difference, changed)
+        is_enabled_again = any(step is Step.RETIRE for step, _ in plan.remaining)
+        if not is_enabled_again:
+            self._deletions[difference.mount.prefix, difference.rule_name].append((difference, changed))
 
     async def _compare(self, mount: MountRef, rule: MergeRule) -> None:
         objects: dict[str, ChangedObject] = {}

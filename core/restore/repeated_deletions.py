@@ -13,9 +13,7 @@ import msgspec
 from holdfast.core.merge.planning import MergePlan
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Step
 from holdfast.core.restore.differences import Difference
-from holdfast.core.restore.rewound import digest_value
 from holdfast.storage.decoding import FORMAT
-from holdfast.storage.transaction import Transaction
 
 DISABLED = "disabled"
 
@@ -26,13 +24,7 @@ class RepeatedDeletion(msgspec.Struct, frozen=True, kw_only=True):
     difference: Difference
     records: dict[str, bytes | None]
     """Its replaced records, without key material."""
-    left: dict[str, bytes]
-    """The digests of the disabled records, by storage path."""
     format: int = FORMAT
-
-    async def is_in_effect(self, txn: Transaction) -> bool:
-        """Return False if the object has changed since, for example because an operator enabled it."""
-        return all([digest_value(await txn.get(path)) == digest for path, digest in self.left.items()])
 
     def to_object(self) -> ChangedObject:
         """Return the object as the history that deleted it has it."""
@@ -43,11 +35,8 @@ def find_repeated_deletion(
     rule: MergeRule, difference: Difference, changed: ChangedObject, plan: MergePlan
 ) -> RepeatedDeletion | None:
     """Return None unless the plan disables a deleted object."""
-    left = {
-        path: digest_value(page.writes[path]) for page in plan.pages for path in plan.disabled if path in page.writes
-    }
-    if not left:
+    if not plan.disabled:
         return None
     kept = {path: record for path, record in changed.records.items() if not (record and path.startswith(rule.bulk))}
     without_additions = msgspec.structs.replace(difference, completed=(Step.RECOVER,))
-    return RepeatedDeletion(difference=without_additions, records=kept, left=left)
+    return RepeatedDeletion(difference=without_additions, records=kept)

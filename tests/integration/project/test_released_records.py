@@ -42,7 +42,7 @@ GATED: dict[str, str] = {
 SEPARATE: dict[str, str] = {
     "core.restore.lineage:Lineage": "local/restore/lineage: it counts only with the ID of the restore that wrote it",
     "core.restore.lineage:Position": "part of Lineage",
-    "core.restore.repeated_deletions:RepeatedDeletion": "local/restore/disabled/: it counts only for an unchanged key",
+    "core.restore.repeated_deletions:RepeatedDeletion": "local/restore/disabled/: it counts only for a disabled key",
 }
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 

@@ -176,6 +176,18 @@ async def test_repaired_deletion_of_a_managed_certificate_covers_a_renewal(site:
 
 
 @on_one_node
+async def test_repaired_deletion_outlasts_a_change_that_leaves_the_key_disabled(site: Site) -> None:
+    await site.write(f"{KEY}/config", exportable=True)
+    snapshot = await save(site)
+    await delete_key(site)
+    for _ in range(2):
+        await restore(site, snapshot)
+        await send_differences(site, retire_revived=True)
+        assert not (await read(site, KEY))["exportable"]
+        await site.write(f"{KEY}/config", deletion_allowed=True)
+
+
+@on_one_node
 async def test_repaired_deletion_ends_when_the_key_is_enabled(site: Site) -> None:
     snapshot = await save(site)
     await delete_key(site)
