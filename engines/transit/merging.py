@@ -63,6 +63,8 @@ async def _merge(merge: Merge) -> None:
         if _was_destroyed(merge, serving.key, others.get(key_id)):
             others.pop(key_id, None)
             await _repeat_destruction(merge, serving)
+        elif not others and _may_have_been_destroyed(merge, serving.key):
+            merge.propose(Step.MANUAL, "a key with this name was deleted: if it was this one, repeat that change")
     for key_id, other in others.items():
         namesakes = await _load(merge.serving, merge.name)
         available = await _available_versions(merge, other.key)
@@ -87,6 +89,16 @@ def _was_destroyed(merge: Merge, key: Key, other: _Stored | None) -> bool:
         is_shared = key.versions[min(key.versions)].created < merge.context.forked
         return is_shared and any(merge.is_deleted(folder + merge.name) for folder in (_LIVE, _DELETED))
     return _has_deleted_material(merge, key)
+
+
+def _may_have_been_destroyed(merge: Merge, key: Key) -> bool:
+    """Return whether a trim may hide that the other history destroyed this key.
+
+    A restore only compares two states, so it does not see the deletion of material that both lack.
+    """
+    is_trimmed = min(key.versions) > 1
+    is_name_deleted = any(merge.is_deleted(folder + merge.name) for folder in (_LIVE, _DELETED))
+    return merge.context.after_restore and is_trimmed and is_name_deleted and _disabled(key) != key
 
 
 def _may_have_been_deleted(merge: Merge, other: Key) -> bool:

@@ -233,6 +233,21 @@ async def test_new_version_with_the_number_of_a_trimmed_one_is_not_retired(site:
 
 
 @on_one_node
+async def test_return_lists_a_deletion_although_every_shared_version_was_trimmed(site: Site) -> None:
+    snapshot = await save(site)
+    await site.write(f"{KEY}/rotate")
+    await site.write(f"{KEY}/config", min_decryption_version=2, min_encryption_version=2)
+    await site.write(f"{KEY}/trim", min_available_version=2)
+    copy = await save(site)
+    await restore(site, snapshot)
+    await delete_key(site)
+    await restore(site, copy)
+    assert await listed(site) == [f"manual {KEY}"]
+    await delete_key(site)
+    assert await listed(site) == []
+
+
+@on_one_node
 async def test_return_keeps_the_mfa_key_of_its_own_history(site: Site) -> None:
     factor = await start_mfa(site)
     snapshot = await save(site)
