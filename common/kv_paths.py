@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import NO_ROUTE, NotFound
 
 _READ_ROUTES = ("data", "metadata", "subkeys")
 
@@ -77,3 +77,8 @@ def missing_secret() -> NotFound:
 def is_missing_secret(error: NotFound) -> bool:
     """Return whether the secret itself is missing, and not a version, a mount or a namespace."""
     return error.field == "path"
+
+
+def is_missing_route(error: NotFound) -> bool:
+    """Return whether the mount or the namespace is missing, and not a secret, a version or a folder."""
+    return NO_ROUTE.items() <= error.details.items()

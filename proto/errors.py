@@ -328,3 +328,6 @@ ENGINE_FAILURE = "engine_failure"
 
 DENIED_BY_POLICIES: Mapping[str, str] = {"denied_by": "policies"}
 """The details of a PermissionDenied that another policy would resolve, unlike a lockout or a missing MFA code."""
+
+NO_ROUTE: Mapping[str, str] = {"missing": "route"}
+"""The details that distinguish a NotFound for an unknown route from one for missing data."""

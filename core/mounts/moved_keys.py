@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
-from holdfast.core.mounts.table import NO_ROUTE, Mount, MountTable
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.core.mounts.table import Mount, MountTable
+from holdfast.proto.errors import NO_ROUTE, InvalidArgument, NotFound
 
 T = TypeVar("T")
 

@@ -16,7 +16,7 @@ from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.read_only_routes import ReadOnlyRoutes
 from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, NOT_IN_MOUNT, Kind, Mount, MountTable
+from holdfast.core.mounts.table import AUTH_PREFIX, NOT_IN_MOUNT, Kind, Mount, MountTable
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
@@ -25,7 +25,7 @@ from holdfast.core.plugin.helpers.pagination import with_paging
 from holdfast.core.plugin.internal.contract import Action
 from holdfast.core.plugin.internal.hooks import Hooks, resolve_hooks
 from holdfast.core.request import Request
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
+from holdfast.proto.errors import NO_ROUTE, FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 
 _NO_MOUNTS = MountTable({})
 _FALLBACK = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CREATE}

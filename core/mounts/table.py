@@ -18,7 +18,7 @@ from uuid import UUID
 import msgspec
 
 from holdfast.core.mounts.scope import MOUNT_DATA, Scope
-from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.proto.errors import NO_ROUTE, FailedPrecondition, NotFound
 from holdfast.storage.bad_records import MissingRecord
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
@@ -28,9 +28,6 @@ MOUNTS_NAME = "mounts"
 
 TABLE_BYTES_MAX = 1792 * 1024
 """The maximum encoded size of a mount table or the namespace table. It leaves room for other writes in a Raft entry."""
-
-NO_ROUTE = {"missing": "route"}
-"""The details that distinguish a NotFound for an unknown route from one for missing data."""
 
 NOT_IN_MOUNT = "the mount has no such path: see `holdfast path-help` for the paths that it supports"
 """The message of such a NotFound if the mount exists."""

@@ -46,6 +46,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
+    presentation,
     records,
 )
 from holdfast.core.plugin.effects import Check, Effect
@@ -81,7 +82,12 @@ _DESTINATIONS: Mapping[str, Field] = {
 
 _SUBSCRIPTION: Mapping[str, Field] = {
     "url": Text("The receiver's HTTPS URL. Setting it makes the caller the owner.", secret=True, bytes_max=2048),
-    "ca_cert": Text("PEM certificates of the receiver's CA. Only together with url.", default=None, bytes_max=16384),
+    "ca_cert": Text(
+        "PEM certificates of the receiver's CA. Only together with url.",
+        default=None,
+        bytes_max=16384,
+        value_format=presentation.Format.MULTILINE,
+    ),
     "format": Text("The form of the messages.", choices=tuple(one.value for one in Format)),
     "types": Texts("Patterns of the types to send. Empty for all.", default=None, count_max=_GLOBS_MAX),
     "paths": Texts("Patterns of the paths to report on. Empty for all.", default=None, count_max=_GLOBS_MAX),
@@ -130,7 +136,7 @@ class NotificationsEngine:
         listing = {Operation.LIST: OperationSpec(_list, "List the subscriptions with their state.")}
         subscription = {
             Operation.READ: OperationSpec(_read, "Read a subscription and its state."),
-            Operation.UPDATE: OperationSpec(self._write, "Create or change a subscription.", _SUBSCRIPTION),
+            Operation.UPDATE: OperationSpec(self._write, "Create or update a subscription.", _SUBSCRIPTION),
             Operation.DELETE: OperationSpec(_delete, "Delete a subscription and its waiting messages."),
         }
         rotate = {Operation.UPDATE: OperationSpec(_rotate, "Replace the signing secret, and return it.", _ROTATE)}

@@ -27,7 +27,7 @@ from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.moved_keys import follow_moves
 from holdfast.core.mounts.router import MatchedPath, Route, Router
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import NO_ROUTE, mount_table
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.mounts.vault_rights import vault_rights
 from holdfast.core.namespaces import NamespacePath, api_lock
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
@@ -57,6 +57,7 @@ from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import (
     DENIED_BY_POLICIES,
+    NO_ROUTE,
     FailedPrecondition,
     Fatal,
     HoldfastError,

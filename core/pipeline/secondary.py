@@ -15,7 +15,6 @@ from dataclasses import dataclass
 import msgspec
 
 from holdfast.core import tokens
-from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, CallKind, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
@@ -25,6 +24,7 @@ from holdfast.core.pipeline.role import ClusterRole, Primary, has_shared_key
 from holdfast.core.request import Operation, Response
 from holdfast.core.tokens import AuthenticatedToken, global_store, store
 from holdfast.proto.errors import (
+    NO_ROUTE,
     Fatal,
     HoldfastError,
     InvalidArgument,

@@ -11,7 +11,6 @@ from urllib.parse import urlencode
 
 from holdfast.core.binary.translation import PLUGIN_DATA, PLUGIN_STATUS
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
-from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.internal_errors import failure_status
@@ -20,6 +19,7 @@ from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultRespon
 from holdfast.gateways.vault.wrapping import TAKES_WRAPPING_TOKEN
 from holdfast.proto.errors import (
     LOGIN_METHOD,
+    NO_ROUTE,
     AlreadyExists,
     AlreadyInitialized,
     Conflict,

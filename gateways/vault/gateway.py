@@ -15,7 +15,6 @@ import msgspec
 from holdfast.common import json_worker
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
-from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.reads.cache_check import CACHE_CHECK
 from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send, wants_upgrade
@@ -56,6 +55,7 @@ from holdfast.gateways.vault.vault_mode import adapt_response
 from holdfast.gateways.vault.websocket import WebSocket
 from holdfast.gateways.vault.wrapping import with_wrapping_token
 from holdfast.proto.errors import (
+    NO_ROUTE,
     HoldfastError,
     NotFound,
     ShareRejected,

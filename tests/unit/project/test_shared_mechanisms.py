@@ -17,6 +17,7 @@ MECHANISMS = {
             "client/agent/files.py": "sets the owner, and Windows permissions",
             "client/cli/policy.py": "edits the user's source file, on any file system",
             "client/config.py": "checks the permissions before it writes the token",
+            "client/contexts/store.py": "checks the permissions before it writes the token",
             "client/snapshot_files.py": "streams a snapshot",
             "cluster/snapshot/spool.py": "streams a snapshot",
             "server/diagnose/data_folder.py": "measures the latency",

@@ -17,7 +17,7 @@ from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
 from holdfast.client.cli.progress import ProgressLine
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
-from holdfast.common.kv_paths import is_missing_secret
+from holdfast.common.kv_paths import is_missing_route
 from holdfast.proto.errors import NotFound, PermissionDenied
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class Folder:
             try:
                 page = self.client.logical.list(path, parameters).data or {}
             except NotFound as missing:
-                if "nothing is stored" not in missing.message:
+                if is_missing_route(missing):
                     raise
                 return [], True  # a folder in which every name is hidden looks empty
             keys += [prefix + key for key in page["keys"]]
@@ -119,7 +119,7 @@ class Folder:
                 return Current(1, self.client.logical.read(location.path).data or {})
             secret = self.client.kv.get(location.name, mount=location.mount)
         except NotFound as missing:
-            if not (is_missing_secret(missing) or "no such version" in missing.message):
+            if is_missing_route(missing):
                 raise
             return Current()
         return Current(secret.version, secret.data)

@@ -10,13 +10,12 @@ from support.node.gateway import Meter, vault_json_response, vault_raw_response
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.json_codec import loads, parse_object
-from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.vault.gateway import VaultGateway
-from holdfast.proto.errors import NotFound, ShareRejected
+from holdfast.proto.errors import NO_ROUTE, NotFound, ShareRejected
 
 
 @pytest.mark.parametrize(("bytes_max", "status"), [(10_000, 429), (30_000, 204)])

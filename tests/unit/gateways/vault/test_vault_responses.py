@@ -8,7 +8,7 @@ from support.node.core_node import CoreNode
 
 from holdfast.common import json_codec
 from holdfast.core.mounts.resolved_route import resolve_route
-from holdfast.core.mounts.table import NO_ROUTE, Kind, MountTable, new_mount
+from holdfast.core.mounts.table import Kind, MountTable, new_mount
 from holdfast.core.pipeline.failures import FAILED_IN
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
 from holdfast.core.request import Operation, RawBody, Response
@@ -20,6 +20,7 @@ from holdfast.gateways.vault.health import health_response
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND
 from holdfast.proto.errors import (
     LOGIN_METHOD,
+    NO_ROUTE,
     AlreadyExists,
     AlreadyInitialized,
     Conflict,
