@@ -19,8 +19,24 @@ EXEMPT: dict[Parameter, str] = {}
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
 
-ACTIONS: dict[Parameter, dict[str, object]] = {}
-"""A request for each new parameter of a route that cannot be read back, and so has no generated writes."""
+_SUBSCRIPTION = {
+    "url": "https://hooks.example/a",
+    "ca_cert": "unused",
+    "format": "slack",
+    "types": ["kv-v2/*"],
+    "paths": ["secret/*"],
+    "paused": True,
+}
+
+ACTIONS: dict[Parameter, dict[str, object]] = {
+    Parameter("sys/notifications/config", "allowed_hosts"): {"allowed_hosts": ["hooks.example"]},
+    Parameter("sys/notifications/config", "allowed_networks"): {"allowed_networks": ["10.0.0.0/8"]},
+    **{
+        Parameter("sys/notifications/subscriptions/sample", name): {name: value}
+        for name, value in _SUBSCRIPTION.items()
+    },
+}
+"""A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
 
 LEVEL_6_ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("transform/template/sample", "force"): {"force": True},
