@@ -276,6 +276,7 @@ CASES = {
     "HOLDFAST_CAPATH": Case("{directory}", "stored", _NO_CA),
     "HOLDFAST_CLIENT_CERT": Case("/missing", "client certificate /missing", {"VAULT_CLIENT_KEY": "{directory}/ca.key"}),
     "HOLDFAST_CLIENT_KEY": Case("/missing", "client key /missing", {"VAULT_CLIENT_CERT": "{ca}"}),
+    "HOLDFAST_CONTEXT": Case("absent", "absent"),
     "HOLDFAST_TLS_SERVER_NAME": Case("other.invalid", "for another name"),
     "HOLDFAST_TOKEN": Case("{token}", "stored", {"VAULT_TOKEN": ""}),
     "HOLDFAST_NAMESPACE": Case("missing", "namespace"),
@@ -297,6 +298,7 @@ CASES = {
 _SPELLINGS = {
     name.replace("HOLDFAST", prefix): case for name, case in CASES.items() for prefix in ("HOLDFAST", "VAULT")
 }
+del _SPELLINGS["VAULT_CONTEXT"]  # Vault has no contexts
 _IN_CI = ("HTTPS_PROXY", "NO_PROXY", "SSL_CERT_DIR")
 
 

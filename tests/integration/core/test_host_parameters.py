@@ -37,6 +37,7 @@ REVIEWED = {
         pki:excluded_uri_domains pki:permitted_uri_domains pki:street_address pki:uri_sans secret:hosts
         ssh:critical_options ssh:public_key sys/audit-search:remote_address sys/join-token:hosts
         sys/why-denied:remote_address totp:url seal/age:recipient audit/syslog:tag auth/gcp:google_certs_endpoint
+        sys/notifications:allowed_hosts
     """,
     "an identifier that is looked up in a table": """
         database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
@@ -51,7 +52,7 @@ REVIEWED = {
         auth/jwt:jwks_url auth/jwt:oidc_discovery_url auth/oidc:jwks_url auth/oidc:oidc_discovery_url
         auth/kubernetes:kubernetes_host aws:iam_endpoint aws:sts_endpoint aws:sts_fallback_endpoints gcp:endpoint
         kubernetes:kubernetes_host rabbitmq:connection_uri secret:url seal/transit:address seal/awskms:endpoint
-        seal/gcpckms:endpoint auth/azure:graph_url
+        seal/gcpckms:endpoint auth/azure:graph_url sys/notifications:url
     """,
     "a host and a port on the network": """
         auth/kerberos:url auth/ldap:url ldap:url auth/radius:host sys/join:api_address sys/join:cluster_address
