@@ -17,6 +17,7 @@ from holdfast.cluster.replication.records import (
     Secondary,
     decode,
 )
+from holdfast.cluster.seal.records import KEYRING_KEY
 
 OnChange = Callable[[ReplicationState | None, ReplicationState | None], None]
 """Called with the old and the new state, before the proposer of the change resumes. Must not block."""
@@ -43,6 +44,11 @@ class ReplicationStateTracker:
         """Load the record and subscribe to changes. Call after consensus has started. Raises Corruption."""
         self._raft.subscribe(self._applied)
         self.refresh()
+
+    def read_revisions(self) -> tuple[int, int]:
+        """Return the revisions that a change of the replication state can depend on: its own, and the keyring's."""
+        keyring = self._raft.state.get(KEYRING_KEY)
+        return self.revision, 0 if keyring is None else keyring.revision
 
     @property
     def following(self) -> ReplicationState | None:

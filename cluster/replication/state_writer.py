@@ -37,17 +37,17 @@ _Writer = TypeVar("_Writer", bound="ReplicationStateWriter")
 
 
 async def reevaluate(state_tracker: ReplicationStateTracker, change: Callable[[], Awaitable[_T]]) -> _T:
-    """Run a change, and run it again if it conflicts with another change of the replication state.
+    """Run a change, and run it again if it conflicts with another change of the replication state or the keyring.
 
-    The leader stores the reports of other clusters in the background, which must not fail an operator's request.
+    The leader stores other clusters' reports and rotates keys in the background, which must not fail a request.
     `change` must read the state itself and check all its conditions each time.
     """
     for _ in range(EVALUATIONS_MAX - 1):
-        revision = state_tracker.revision
+        revisions = state_tracker.read_revisions()
         try:
             return await change()
         except Conflict:
-            if state_tracker.revision == revision:
+            if state_tracker.read_revisions() == revisions:
                 raise
     return await change()
 

@@ -148,6 +148,26 @@ def test_a_report_that_is_stored_just_before_a_write_of_a_promotion_does_not_fai
     run_sites(test)
 
 
+def test_a_key_rotation_just_before_the_write_of_a_revocation_does_not_fail_it() -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await paris.follow(london)
+        transitions = london.cluster.running_node().consensus.replication.transitions
+        revoke = transitions.revoke
+        attempts = []
+
+        async def revoke_after_a_rotation(*arguments: Any) -> None:
+            attempts.append(arguments)
+            if len(attempts) == 1:
+                await london.write("sys/rotate")
+            await revoke(*arguments)
+
+        with mock.patch.object(transitions, "revoke", revoke_after_a_rotation):
+            await london.write(f"{DR}/primary/revoke-secondary", id="paris")
+        assert (len(attempts), (await london.status())["secondaries"]) == (2, [])
+
+    run_sites(test)
+
+
 def test_failure_after_point_of_no_return_is_reported_and_leader_finishes() -> None:
     async def test(london: Site, paris: Site) -> None:
         await paris.follow(london)
