@@ -88,8 +88,8 @@ def write(
 ) -> None:
     """Create a subscription, or change the given settings.
 
-    A new one selects all types and paths by default, and its signing secret is printed once. Whoever sets the URL
-    becomes the owner, and messages name only what the owner may see.
+    A new one selects all types and paths by default, and its signing secret is printed once. The caller who sets
+    the URL becomes the owner, and messages name only what the owner may see.
 
     \b
     Examples:

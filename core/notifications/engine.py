@@ -204,7 +204,7 @@ class NotificationsEngine:
         return subscription
 
     async def _set_receiver(self, ctx: HandlerContext, tree: StorageView, subscription: Subscription) -> Subscription:
-        """Whoever chooses the receiver becomes the owner, so that nobody receives by another's rights."""
+        """Make the caller the owner, so that no receiver gets messages under another user's rights."""
         url = ctx.data["url"]
         destinations.check_url(url)
         if not destinations.allows_url(await _load_destinations(tree), url):

@@ -99,7 +99,7 @@ class Subscription(Redacted, frozen=True, kw_only=True):
     namespace_uuid: str
     created: datetime
     start: Position
-    """Stands in for the position record until the leader has written one."""
+    """The initial position, used until the leader has written a position record."""
     owner: Requester
     """The caller who last set the URL."""
     url: str

@@ -40,7 +40,7 @@ CORRECTIONS = (
         action="Revoke the tokens of former members, and all periodic ones: tokens from before the upgrade still renew"
         " without the check",
         reason="security",
-        wider_access="Whoever can decrypt the storage can read the stored access tokens",
+        wider_access="Anyone who can decrypt the storage can read the stored access tokens",
         check=mounts("auth/github"),
     ),
     Correction(

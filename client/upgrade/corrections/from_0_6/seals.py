@@ -46,7 +46,7 @@ CORRECTIONS = (
         " `backup`. Deleting `sys/rekey/backup` no longer deletes them",
         action="To stop storing them, delete `sys/rekey/stored-keys`",
         reason="safety",
-        wider_access="Whoever may read the stored keys gets them after every such rekey, encrypted for their holders",
+        wider_access="Readers of the stored keys get them after every such rekey, encrypted for their holders",
         check="your rekey procedure",
     ),
 )
