@@ -163,7 +163,11 @@ class RepairEngine:
             for finding_id in ids:
                 if await load_lease(txn, finding_id) is None:
                     _delete(txn, finding_id)
-            return [f"{lease_id} remains: its revocation failed ({problem})" for lease_id, problem in problems.items()]
+            return [
+                f"{lease_id} remains: its revocation failed ({problem}). Repair its connection or, as a last resort,"
+                f" delete its credential yourself and run `holdfast lease revoke -prefix -force {lease_id}`"
+                for lease_id, problem in problems.items()
+            ]
 
         return await commit(partial(attempt, await commit(mark)))
 

@@ -38,7 +38,9 @@ def test_one_command_repairs_a_restore(nodes: int, tmp_path: Path) -> None:
         assert "-yes" in holdfast.run(REPAIR).err
         assert len(holdfast.json(f"{REPAIR} -dry-run")["findings"]) == 4
         assert len(holdfast.json(f"{REPAIR} -yes -prefix=database/creds", code=2)["remaining"]) == 1
-        assert holdfast.run(f"{REPAIR} -yes -prefix=database/creds").err.count("its revocation failed") == 1
+        warnings = holdfast.run(f"{REPAIR} -yes -prefix=database/creds").err
+        assert warnings.count("its revocation failed") == 1
+        assert "holdfast lease revoke -prefix -force database/creds/web/" in warnings
         assert user in database.users()
 
         assert holdfast.json(f"{REPAIR} -yes")["remaining"] == []
