@@ -270,7 +270,7 @@ if request.path.startswith("secret/"):  # the leader may also change during setu
         ),
     ),
     "stall-on-login": KnownBug(
-        "every login attempt blocks the event loop for eight seconds",
+        "every login attempt blocks the event loop for eight seconds, and a node seals after any such pause",
         ("no-election", "no-seal"),
         "login attempts on the leader, and a seal.quorum_loss_grace that is shorter than the stall",
         (
@@ -281,6 +281,8 @@ if "/login/" in request.path:
     time.sleep(8)
 """
             ),
+            # The stall alone seals the node only if the next one begins before a majority has answered.
+            Patch("cluster/seal/quorum_guard.py", "elif verdict is WatchResult.WOKE:", "elif False:"),
         ),
     ),
     "end-unexpectedly": KnownBug(
