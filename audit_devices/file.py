@@ -305,11 +305,10 @@ class _FileSink:
             ended = None in batch
             waiting = [(one, one.entries) for one in batch if one is not None]
             entries = [entry for _, value in waiting for entry in value]
-            if not entries:
-                continue
             error: Exception | None = None
             try:
-                self._write(entries)
+                if entries:
+                    self._write(entries)
             except Exception as failure:  # noqa: BLE001  (whatever it was, these entries are not kept)
                 error = failure
             for one, _ in waiting:

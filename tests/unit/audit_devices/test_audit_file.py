@@ -52,6 +52,13 @@ async def test_entries_are_lines_in_order_and_the_file_is_private(tmp_path: Path
     assert_one_chain(path)
 
 
+async def test_empty_batch_returns(tmp_path: Path) -> None:
+    sink = await opened(tmp_path / "audit.log")
+    await asyncio.wait_for(sink.write_all([]), 5)
+    await sink.close()
+    assert numbers(tmp_path / "audit.log") == []
+
+
 async def test_reopened_device_continues_hash_chain(tmp_path: Path) -> None:
     for number in range(3):
         sink = await opened(tmp_path / "audit.log")
