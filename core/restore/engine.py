@@ -5,6 +5,7 @@ A finding is deleted only once it is repaired, so a request can be repeated or i
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -165,7 +166,8 @@ class RepairEngine:
                     _delete(txn, finding_id)
             return [
                 f"{lease_id} remains: its revocation failed ({problem}). Repair its connection or, as a last resort,"
-                f" delete its credential yourself and run `holdfast lease revoke -prefix -force {lease_id}`"
+                " delete its credential yourself and run"
+                f" `holdfast lease revoke -prefix -force {shlex.quote(lease_id)}`"
                 for lease_id, problem in problems.items()
             ]
 
