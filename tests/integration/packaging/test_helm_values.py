@@ -44,7 +44,8 @@ def run_check(manifests: list[dict[str, Any]], monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_chart_version_matches_product_version() -> None:
-    assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == holdfast.__version__
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert chart["version"] == chart["appVersion"] == holdfast.__version__
 
 
 def test_generated_files_are_current() -> None:
