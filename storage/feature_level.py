@@ -39,6 +39,9 @@ class FeatureLevel(enum.IntEnum):
     V0_8 = 7
     """The formats that release 0.8.0 added."""
 
+    V0_9 = 8
+    """The formats that release 0.9.0 added."""
+
     def require(self, needed: FeatureLevel, feature: str) -> None:
         """Raise FailedPrecondition if this level is below `needed`. `feature` is the subject of the error message."""
         if self < needed:

@@ -254,5 +254,5 @@ CHANGES: Mapping[str, Sequence[Change]] = {
 }
 """By the last release that has the earlier behaviour."""
 
-SUPPORTED_LEVELS = {"0.7.0": 6, "0.6.0": 5, "0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
+SUPPORTED_LEVELS = {"0.8.0": 7, "0.7.0": 6, "0.6.0": 5, "0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
 """The highest feature level of each release, by which a member's release is recognized."""

@@ -9,10 +9,10 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
-from holdfast.client.cli.output import pairs, table
+from holdfast.client.cli.output.formats import pairs, table
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unimplemented
 
-NEWEST_LEVEL = 7
+NEWEST_LEVEL = 8
 """The feature level of this release. A test compares it with the server's."""
 
 _PATH = "sys/feature-level"

@@ -30,10 +30,10 @@ import pkgutil
 
 from holdfast.client.upgrade.corrections.declaration import Correction
 
-RELEASE = "0.7.0"
+RELEASE = "0.8.0"
 """The last release that has the earlier behavior."""
 
-PACKAGES = {RELEASE: __name__, "0.6.0": f"{__name__}.from_0_6"}
+PACKAGES = {RELEASE: __name__, "0.7.0": f"{__name__}.from_0_7", "0.6.0": f"{__name__}.from_0_6"}
 """The package that declares the changes between each release and the next, newest first."""
 
 

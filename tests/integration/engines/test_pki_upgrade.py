@@ -10,8 +10,8 @@ from support.ca_histories.material import Party, name_of
 from support.processes.running import eventually, running_cluster
 from support.released import install
 
-from holdfast.client.upgrade.corrections import certificate_contents
 from holdfast.client.upgrade.corrections.from_0_6 import authorities
+from holdfast.client.upgrade.corrections.from_0_7 import certificate_contents
 from holdfast.client.upgrade.survey import Survey
 
 pytestmark = pytest.mark.slow
