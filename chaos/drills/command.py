@@ -16,9 +16,9 @@ from holdfast.chaos.drills.contract import LoggedCommand
 from holdfast.chaos.drills.folder import FOLDER, UNRECORDED, Folder
 from holdfast.client import ClientConfig
 from holdfast.client.cli.app import App, Group
-from holdfast.client.cli.argv import Vocabulary, normalize
-from holdfast.client.cli.errors import EXIT_LOCAL
+from holdfast.client.cli.input.argv import Vocabulary, normalize
 from holdfast.client.cli.main import cli, run
+from holdfast.client.cli.output.errors import EXIT_LOCAL
 from holdfast.client.transport.grpc_errors import LocalError
 
 ERROR_BYTES_MAX = 4096

@@ -17,7 +17,7 @@ from holdfast.chaos.drills.incidents import INCIDENTS
 from holdfast.chaos.hosts.contract import HostError
 from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.client import errors
-from holdfast.client.cli.output import Format, table, to_json, to_yaml
+from holdfast.client.cli.output.formats import Format, table, to_json, to_yaml
 from holdfast.client.local.node import LocalClusterError
 
 DONE, NOT_HELD, NOT_DONE, INTERRUPTED = 0, 1, 2, 130

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from holdfast.chaos.drills.contract import NOTICED, DrillObservation, DrillSettings, Incident, LoggedCommand, Step
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output.formats import plain, table
 
 
 @dataclass

@@ -19,9 +19,11 @@ import click
 from click.shell_completion import CompletionItem
 
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, named_values, parse_data
 from holdfast.client.cli.differences import VAULT_COMMANDS, Difference, Scope
-from holdfast.client.cli.errors import (
+from holdfast.client.cli.input.data import FILE_BYTES_MAX, ParsedData, decode_text, named_values, parse_data
+from holdfast.client.cli.input.text import decode_document, decoded, input_line
+from holdfast.client.cli.local_ca import trust_local_ca
+from holdfast.client.cli.output.errors import (
     LOG_IN_STEP,
     Declined,
     ReplacementOutput,
@@ -29,9 +31,7 @@ from holdfast.client.cli.errors import (
     format_as_vault,
     format_for_stderr,
 )
-from holdfast.client.cli.local_ca import trust_local_ca
-from holdfast.client.cli.output import Format, raw, to_json, to_yaml
-from holdfast.client.cli.text import decode_document, decoded, input_line
+from holdfast.client.cli.output.formats import Format, raw, to_json, to_yaml
 from holdfast.client.config import (
     CONTEXT_VARIABLE,
     CONTEXTS_DIRECTORY_NAME,
@@ -147,7 +147,7 @@ class App:
         """
         if self.follows(Difference.REQUESTS):
             return cast("Client", self.vault_client(**overrides))
-        from holdfast.client.cli.command_client import CommandClient, Output
+        from holdfast.client.cli.requests.command_client import CommandClient, Output
 
         outputs = [output for output in Output if self.settings.get(f"output_{output.value}")]
         return self._create_client(
@@ -190,7 +190,7 @@ class App:
 
         make: a subclass of `QuietClient` to use instead.
         """
-        from holdfast.client.cli.command_client import QuietClient
+        from holdfast.client.cli.requests.command_client import QuietClient
 
         if self.shows_requests or self.config().wrap_ttl_s:
             raise LocalError(
@@ -213,7 +213,7 @@ class App:
 
             yield cast("Client", create_client(self, self.config(wrap_ttl_s=0), shows_requests=False))
             return
-        from holdfast.client.cli.command_client import QuietClient
+        from holdfast.client.cli.requests.command_client import QuietClient
 
         with self._create_client(QuietClient, {"wrap_ttl_s": 0}) as other:
             yield other
@@ -231,7 +231,7 @@ class App:
     def require_printable(self, context: click.Context) -> None:
         """Raise LocalError if the request is to be printed, and the command does not support that."""
         if self.shows_requests:
-            from holdfast.client.cli.printable import find_obstacle
+            from holdfast.client.cli.requests.printable import find_obstacle
 
             if obstacle := find_obstacle(context, as_policy=self.shows_policy):
                 raise LocalError(f"{obstacle}. Nothing was done.")
@@ -564,7 +564,7 @@ class _Common(click.Command):
             instead.show(app, str(ctx.params.get("field") or ""))
             return None
         except RequestDenied as denial:
-            from holdfast.client.cli.printable import find_obstacle
+            from holdfast.client.cli.requests.printable import find_obstacle
 
             if not isinstance(self, click.Group):
                 denial.can_print_policy = not find_obstacle(ctx, as_policy=True)
@@ -639,7 +639,7 @@ class Group(_Common, click.Group):
         """Resolve the first argument to a subcommand. The error for an unknown name suggests similar commands."""
         name = args[0]
         if not ctx.resilient_parsing and not name.startswith("-") and self.part(name) is None:
-            from holdfast.client.cli.alternatives import find_alternative, find_similar
+            from holdfast.client.cli.input.alternatives import find_alternative, find_similar
 
             if advice := find_alternative([*ctx.command_path.split()[1:], *args[:2]]):
                 ctx.fail(f"No such command '{name}'. {advice}")

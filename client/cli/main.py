@@ -14,51 +14,51 @@ import click
 
 import holdfast
 from holdfast.client.cli.app import SETTINGS, App, Command, Group
-from holdfast.client.cli.argv import Vocabulary, adapt_switches, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
 from holdfast.client.cli.differences import VAULT_PROGRAM, VAULT_VERSION, Difference
-from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, show_usage
+from holdfast.client.cli.input.argv import Vocabulary, adapt_switches, normalize
+from holdfast.client.cli.output.errors import EXIT_LOCAL, exit_code, show_usage
 from holdfast.client.system import process
 from holdfast.proto.errors import HoldfastError
 
 _HERE = "holdfast.client.cli"
 
 COMMANDS = {
-    "agent": f"{_HERE}.agent:agent",
-    "audit": f"{_HERE}.audit:audit",
-    "auth": f"{_HERE}.auth:auth",
+    "agent": f"{_HERE}.commands.agent:agent",
+    "audit": f"{_HERE}.commands.audit:audit",
+    "auth": f"{_HERE}.commands.auth:auth",
     "azure-vault": f"{_HERE}.azure_vault.commands:azure_vault",
     "completion": f"{_HERE}.completion.commands:completion",
-    "context": f"{_HERE}.context:context",
-    "delete": f"{_HERE}.logical:delete",
-    "events": f"{_HERE}.events:events",
+    "context": f"{_HERE}.commands.context:context",
+    "delete": f"{_HERE}.commands.logical:delete",
+    "events": f"{_HERE}.commands.events:events",
     "kv": f"{_HERE}.kv.commands:kv",
-    "lease": f"{_HERE}.lease:lease",
-    "list": f"{_HERE}.logical:list_",
+    "lease": f"{_HERE}.commands.lease:lease",
+    "list": f"{_HERE}.commands.logical:list_",
     "login": f"{_HERE}.login.commands:login",
     "migrate": f"{_HERE}.migrate.commands:migrate",
-    "monitor": f"{_HERE}.monitor:monitor",
-    "namespace": f"{_HERE}.namespace:namespace",
-    "network-rule": f"{_HERE}.network_rule:network_rule",
-    "notification": f"{_HERE}.notification:notification",
+    "monitor": f"{_HERE}.commands.monitor:monitor",
+    "namespace": f"{_HERE}.commands.namespace:namespace",
+    "network-rule": f"{_HERE}.commands.network_rule:network_rule",
+    "notification": f"{_HERE}.commands.notification:notification",
     "operator": f"{_HERE}.operator.commands:operator",
-    "patch": f"{_HERE}.logical:patch",
-    "path-help": f"{_HERE}.path_help:path_help",
-    "plugin": f"{_HERE}.plugin:plugin",
-    "policy": f"{_HERE}.policy:policy",
-    "print": f"{_HERE}.print_token:print_",
-    "proxy": f"{_HERE}.agent:proxy",
-    "read": f"{_HERE}.logical:read",
-    "run": f"{_HERE}.run:run",
-    "scan": f"{_HERE}.scan:scan",
-    "secrets": f"{_HERE}.secrets:secrets",
-    "server": f"{_HERE}.server:server",
-    "ssh": f"{_HERE}.ssh:ssh",
-    "status": f"{_HERE}.status:status",
-    "token": f"{_HERE}.token:token",
-    "transit": f"{_HERE}.transit:transit",
-    "unwrap": f"{_HERE}.unwrap:unwrap",
-    "write": f"{_HERE}.logical:write",
+    "patch": f"{_HERE}.commands.logical:patch",
+    "path-help": f"{_HERE}.commands.path_help:path_help",
+    "plugin": f"{_HERE}.commands.plugin:plugin",
+    "policy": f"{_HERE}.commands.policy:policy",
+    "print": f"{_HERE}.commands.print_token:print_",
+    "proxy": f"{_HERE}.commands.agent:proxy",
+    "read": f"{_HERE}.commands.logical:read",
+    "run": f"{_HERE}.commands.run:run",
+    "scan": f"{_HERE}.commands.scan:scan",
+    "secrets": f"{_HERE}.commands.secrets:secrets",
+    "server": f"{_HERE}.commands.server:server",
+    "ssh": f"{_HERE}.commands.ssh:ssh",
+    "status": f"{_HERE}.commands.status:status",
+    "token": f"{_HERE}.commands.token:token",
+    "transit": f"{_HERE}.commands.transit:transit",
+    "unwrap": f"{_HERE}.commands.unwrap:unwrap",
+    "write": f"{_HERE}.commands.logical:write",
 }
 """The import path of each command. A module is imported only when its command runs."""
 

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import hidden
-from holdfast.client.cli.text import input_line
+from holdfast.client.cli.input.text import input_line
 
 required_operation_token = click.option(
     "--dr-operation-token",

@@ -15,7 +15,7 @@ from support.node import http_wire
 
 from holdfast.auth.aws import signed_message
 from holdfast.client.agent.templates import parse_template
-from holdfast.client.cli import policy_format
+from holdfast.client.cli.commands import policy_format
 from holdfast.cluster.peer import frames as peer_frames
 from holdfast.common import durations, hcl, json_codec
 from holdfast.common.gotemplate.lexer import TemplateError

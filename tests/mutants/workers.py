@@ -155,7 +155,7 @@ MUTANTS = (
     Mutant(
         "workers_chain_length_is_not_checked",
         "the end of a worker's audit file can be removed without a trace",
-        Edit("client/cli/audit_chain.py", "Chains._note_worker_event", "data.get('lines')", "None"),
+        Edit("client/cli/commands/audit_chain.py", "Chains._note_worker_event", "data.get('lines')", "None"),
         _unit("a_missing_or_truncated_worker_chain_is_detected"),
     ),
     Mutant(

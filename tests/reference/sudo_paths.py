@@ -7,7 +7,7 @@ from support.checkout import ROOT
 from holdfast.core.mounts.vault_rights import VAULT_RIGHTS
 from reference.http_paths import Json, openapi_paths
 
-FILE = ROOT / "client/cli/sudo_paths.py"
+FILE = ROOT / "client/cli/requests/sudo_paths.py"
 
 _HEADER = '''\
 """The operations that need "sudo", in either mode. `make reference` generates this from the declarations.

@@ -18,7 +18,7 @@ from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.cli.data_files import FORMATS, format_file, format_of, parse_file
 from holdfast.client.cli.data_files.dotenv import shell_only_keys
-from holdfast.client.cli.text import decode_document
+from holdfast.client.cli.input.text import decode_document
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 from holdfast.engines.kv.merge import merge_patch

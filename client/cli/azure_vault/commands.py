@@ -13,8 +13,8 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
 from holdfast.client.cli.azure_vault.output import describe_change, format_changes, format_vault
 from holdfast.client.cli.azure_vault.plan import Change, VaultSettings, plan_changes
-from holdfast.client.cli.errors import Declined
-from holdfast.client.cli.output import Format
+from holdfast.client.cli.output.errors import Declined
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError
 from holdfast.common.azure_vault import PATH, RETENTION_DAYS_MAX, RETENTION_DAYS_MIN, ROLE_PREFIX, VaultState
 from holdfast.proto.errors import HoldfastError, NotFound

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from holdfast.client.cli.azure_vault.plan import Change
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output.formats import plain, table
 from holdfast.common.azure_vault import VaultMount, VaultState, format_retention
 
 

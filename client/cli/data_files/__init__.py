@@ -12,7 +12,7 @@ from pathlib import PurePath
 from typing import Any
 
 from holdfast.client.cli.data_files.json_file import parse_json
-from holdfast.client.cli.text import without_mark
+from holdfast.client.cli.input.text import without_mark
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 
@@ -67,6 +67,6 @@ def format_file(data: Mapping[str, Any], file_format: str) -> str:
     if file_format == "json":
         return json_codec.dumps(data, indent=2) + "\n"
     from holdfast.client.cli.data_files.dotenv import format_dotenv
-    from holdfast.client.cli.yaml_text import dump
+    from holdfast.client.cli.output.yaml_text import dump
 
     return dump(dict(data)) if file_format == "yaml" else format_dotenv(data)

@@ -18,7 +18,7 @@ from holdfast.client.cli.data_files import format_file
 from holdfast.client.cli.data_files.errors import DUPLICATE_KEY
 from holdfast.client.cli.data_files.json_file import parse_json
 from holdfast.client.cli.data_files.yaml_file import parse_yaml
-from holdfast.client.cli.text import decoded, without_mark
+from holdfast.client.cli.input.text import decoded, without_mark
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 from holdfast.proto.errors import InvalidArgument

@@ -12,7 +12,6 @@ from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_op
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.errors import reading
 from holdfast.client.cli.kv.folders.options import is_recursive, permanent_option, recursive_option, since_option
 from holdfast.client.cli.kv.metadata import metadata
 from holdfast.client.cli.kv.pages import preview_option
@@ -30,8 +29,9 @@ from holdfast.client.cli.kv.writes import (
     show_plain,
     show_rewrite_policy,
 )
-from holdfast.client.cli.output import pairs, section, table, timestamp
-from holdfast.client.cli.responses import envelope
+from holdfast.client.cli.output.errors import reading
+from holdfast.client.cli.output.formats import pairs, section, table, timestamp
+from holdfast.client.cli.output.responses import envelope
 from holdfast.client.local_errors import LocalError
 from holdfast.common.kv_paths import NO_SECRET, is_missing_secret
 from holdfast.proto.errors import FailedPrecondition, NotFound

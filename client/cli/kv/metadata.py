@@ -9,12 +9,12 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.data import named_values
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.errors import reading
+from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.kv.paths import SecretLocation, connect, mount_and_path, warn_of_api_path
-from holdfast.client.cli.output import Format, pairs, section, table, timestamp
-from holdfast.client.cli.responses import envelope
+from holdfast.client.cli.output.errors import reading
+from holdfast.client.cli.output.formats import Format, pairs, section, table, timestamp
+from holdfast.client.cli.output.responses import envelope
 from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import PermissionDenied, Unimplemented

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.output import plain
+from holdfast.client.cli.output.formats import plain
 from holdfast.proto.errors import Conflict
 
 if TYPE_CHECKING:

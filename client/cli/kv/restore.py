@@ -11,10 +11,10 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.errors import Declined
+from holdfast.client.cli.input.times import FORMS, parse_time
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option
-from holdfast.client.cli.output import Format, plain, table, timestamp
-from holdfast.client.cli.times import FORMS, parse_time
+from holdfast.client.cli.output.errors import Declined
+from holdfast.client.cli.output.formats import Format, plain, table, timestamp
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:

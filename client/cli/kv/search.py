@@ -12,7 +12,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_a
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import print_line
 from holdfast.client.cli.kv.paths import SecretLocation, connect, short_path_hint
-from holdfast.client.cli.output import Format
+from holdfast.client.cli.output.formats import Format
 from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.kv.paths import SecretLocation
-from holdfast.client.cli.output import pairs, section
-from holdfast.client.cli.responses import RequestShown, envelope
+from holdfast.client.cli.output.formats import pairs, section
+from holdfast.client.cli.output.responses import RequestShown, envelope
 from holdfast.proto.errors import NotFound, PermissionDenied
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ def patch_secret(
 
 def show_rewrite_policy(location: SecretLocation, *read_routes: str) -> NoReturn:
     """Print the policy of a command that reads a secret and writes it again. The caller may not have it yet."""
-    from holdfast.client.cli.api_requests import ApiRequest
+    from holdfast.client.cli.requests.api_requests import ApiRequest
 
     requests = [ApiRequest("read", f"{location.mount}/{route}/{location.name}") for route in read_routes]
     requests.append(ApiRequest("write", f"{location.mount}/data/{location.name}"))

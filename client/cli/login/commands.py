@@ -9,11 +9,11 @@ from pathlib import Path
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, field_option, hidden, pass_app
-from holdfast.client.cli.auth_output import show_auth
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.output import Format, pairs
-from holdfast.client.cli.responses import envelope
-from holdfast.client.cli.text import input_line
+from holdfast.client.cli.input.text import input_line
+from holdfast.client.cli.output.auth_output import show_auth
+from holdfast.client.cli.output.formats import Format, pairs
+from holdfast.client.cli.output.responses import envelope
 from holdfast.client.cli.vault import output as vault_output
 from holdfast.client.cli.vault.settings import token_store
 from holdfast.client.config import checked_token, lookup, write_token_file

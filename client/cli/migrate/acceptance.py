@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.output import plain
+from holdfast.client.cli.output.formats import plain
 from holdfast.client.migration.accepted import difference_id, finding_id, read_accepted
 from holdfast.common.migration.findings import Finding, Severity
 

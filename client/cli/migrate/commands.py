@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
-from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate.cutover import activate, verify
 from holdfast.client.cli.migrate.preflight import preflight
 from holdfast.client.cli.migrate.rehearse import rehearse
@@ -18,9 +17,10 @@ from holdfast.client.cli.migrate.replay import replay
 from holdfast.client.cli.migrate.revoke_leases import revoke_leases
 from holdfast.client.cli.migrate.rollback import deactivate, rollback
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
+from holdfast.client.cli.output.errors import EXIT_REMOTE
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.cloud import CloudSelection
     from holdfast.client.migration.model import Source
 
@@ -141,7 +141,7 @@ def vault(app: App, source: str, options: MigrateOptions, *, prune: bool = False
       holdfast migrate vault -path=secret/team -to=team/kv -exclude='secret/team/old/*'
     """
     from holdfast.client.cli.migrate.sources import vault_api
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.selection import Selection
     from holdfast.client.migration.vault import VaultSource
 
@@ -232,7 +232,7 @@ def _run(
     app: App, source: Source, options: MigrateOptions, line: ProgressLine | None = None, *, prune: bool = False
 ) -> int:
     from holdfast.client.cli.migrate.output import as_json, as_text
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.run import migrate as carry_out
     from holdfast.client.migration.target import Target
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
-from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate import verification
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option
 from holdfast.client.cli.migrate.snapshot_access import check_prerequisites, connect, key_options, open_file, unlock
+from holdfast.client.cli.output.errors import EXIT_REMOTE
 from holdfast.client.local_errors import LocalError
 
 
@@ -67,7 +67,7 @@ def verify(
       holdfast migrate verify -snapshot=final.snap -format=json
     """
     from holdfast.client.cli.migrate.sources import connect_to_consul
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.verification.stores import ClusterStore
 
     if file is not None:

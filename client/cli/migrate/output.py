@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output.formats import plain, table
 from holdfast.client.migration.fidelity import CHANGED
 from holdfast.client.migration.run import Entry, Report
 from holdfast.client.migration.target import Outcome

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.commands.server import find_holdfastd
 from holdfast.client.cli.migrate import snapshot_access, verification
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option, one_line
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
-from holdfast.client.cli.output import table
-from holdfast.client.cli.server import find_holdfastd
+from holdfast.client.cli.output.formats import table
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
@@ -132,7 +132,7 @@ def _run_checks(
     app: App, file: Path, key_files: Sequence[Path], seal_config: Path | None, skip: Sequence[str]
 ) -> _Outcome:
     from holdfast.client.cli.migrate import sources
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.preflight.attempts import read_nodes, select_targets, to_findings, try_targets
     from holdfast.client.migration.preflight.targets import AUDIT_DEVICE, plan_preflight
     from holdfast.client.migration.preflight.trial import stand_in, try_cutover

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 import holdfast
 from holdfast.client.cli.migrate.snapshot_output import describe_origin
-from holdfast.client.cli.output import plain
+from holdfast.client.cli.output.formats import plain
 from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application
 from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, LEVELS, TITLES, Report
 from holdfast.common.migration.findings import Finding, Severity

@@ -12,7 +12,7 @@ from holdfast.client.cli.migrate.acceptance import format_line, one_line
 from holdfast.client.cli.migrate.output import LINES_MAX
 from holdfast.client.cli.migrate.rehearsal_html import as_html
 from holdfast.client.cli.migrate.snapshot_output import describe_origin
-from holdfast.client.cli.output import table, to_json
+from holdfast.client.cli.output.formats import table, to_json
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application, Status
 from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, LEVELS, TITLES, Report

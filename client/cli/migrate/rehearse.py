@@ -10,10 +10,10 @@ from pathlib import Path
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.commands.server import find_holdfastd
 from holdfast.client.cli.migrate.acceptance import accepted_option
 from holdfast.client.cli.migrate.snapshot_access import check_prerequisites, key_options, open_file, unlock
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
-from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import read_accepted
 
@@ -91,7 +91,7 @@ def rehearse(
     holdfastd = find_holdfastd()
     check_prerequisites(key_files, seal_config)
     from holdfast.client.cli.migrate import rehearsal_output
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.rehearsal import run
     from holdfast.client.migration.rehearsal.node import throwaway_node
     from holdfast.client.migration.rehearsal.plugins import register_plugins

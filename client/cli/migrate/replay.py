@@ -40,7 +40,7 @@ def replay(app: App, files: Sequence[Path]) -> int:
       kubectl logs vault-0 | holdfast migrate replay -format=json -
     """
     from holdfast.client.cli.migrate import replay_output
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.replay import run
 
     line = ProgressLine()

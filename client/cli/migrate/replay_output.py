@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from holdfast.client.cli.migrate.output import LINES_MAX
-from holdfast.client.cli.output import plain
+from holdfast.client.cli.output.formats import plain
 from holdfast.client.migration.replay.report import ALLOWED, DENIED, UNKNOWN, UNSUPPORTED, Report, RequestGroup
 
 EXIT_INCOMPLETE, EXIT_DIFFERENT = 3, 4

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output.formats import table
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client

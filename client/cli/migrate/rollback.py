@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
-from holdfast.client.cli.server import run_node
+from holdfast.client.cli.commands.server import run_node
 
 
 @click.command(cls=Command, context_settings=SETTINGS)

@@ -79,7 +79,7 @@ def vault_snapshot(
         raise LocalError("specify either -dry-run or -verify.")
     check_prerequisites(key_files, seal_config)
     from holdfast.client.cli.migrate import snapshot_output, sources
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.snapshot import importer
 
     line, acceptance, is_complete = ProgressLine(), Acceptance(accepted), True

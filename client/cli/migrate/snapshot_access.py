@@ -15,7 +15,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.system.process import disable_core_dumps
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.snapshot.barrier import Barrier
     from holdfast.client.migration.snapshot.seals import Seal, SealConfig
     from holdfast.client.sync import Client

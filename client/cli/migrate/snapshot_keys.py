@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.client.cli.app import App, hidden
-from holdfast.client.cli.server import find_holdfastd
-from holdfast.client.cli.text import decoded, without_mark
+from holdfast.client.cli.commands.server import find_holdfastd
+from holdfast.client.cli.input.text import decoded, without_mark
 from holdfast.client.migration.snapshot.auto_unseal import SEAL_TYPES, AutoUnseal
 from holdfast.client.migration.snapshot.errors import SnapshotError
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig, ShamirSeal

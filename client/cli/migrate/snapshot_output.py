@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from holdfast.client.cli.migrate.output import LINES_MAX
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output.formats import plain, table
 from holdfast.client.migration.snapshot.report import Finding, Report, Severity
 
 EXIT_LEFT_OUT = 3

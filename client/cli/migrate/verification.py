@@ -7,11 +7,11 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output.formats import plain, table
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.progress import ProgressLine
+    from holdfast.client.cli.output.progress import ProgressLine
     from holdfast.client.migration.json_api import JsonApi
     from holdfast.client.migration.snapshot.barrier import Barrier
     from holdfast.client.migration.verification.comparison import Result

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output.formats import table
 
 
 @click.command(cls=Command, context_settings=SETTINGS)

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output.formats import table
 
 _SECTIONS = {
     "destinations": (

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.commands.status import status_facts, status_text
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE
-from holdfast.client.cli.output import Format, table
-from holdfast.client.cli.status import status_facts, status_text
+from holdfast.client.cli.output.errors import EXIT_LOCAL, EXIT_REMOTE
+from holdfast.client.cli.output.formats import Format, table
 from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.local_errors import LocalError
 from holdfast.common.openpgp import dearmor

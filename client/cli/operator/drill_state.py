@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
-from holdfast.client.cli.output import pairs
+from holdfast.client.cli.output.formats import pairs
 
 _PATH = "sys/drill"
 

@@ -10,7 +10,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
 from holdfast.client.cli.operation_token_option import operation_token_parameter, optional_operation_token
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output.formats import plain, table
 
 _PATH = "sys/inconsistencies"
 

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, hidden, pass_app, yes_option
+from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.logical import show_response
-from holdfast.client.cli.output import table
-from holdfast.client.cli.text import input_line
+from holdfast.client.cli.input.text import input_line
+from holdfast.client.cli.output.formats import table
 from holdfast.client.key_results import NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
 from holdfast.common.openpgp import decode_key_file

@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
-from holdfast.client.cli.output import pairs
-from holdfast.client.cli.text import decoded, without_mark
+from holdfast.client.cli.input.text import decoded, without_mark
+from holdfast.client.cli.output.formats import pairs
 from holdfast.client.local_errors import LocalError
 
 _PATH = "sys/cluster-ca"

@@ -9,7 +9,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
 from holdfast.client.cli.operation_token_option import operation_token_parameter, optional_operation_token
-from holdfast.client.cli.output import pairs
+from holdfast.client.cli.output.formats import pairs
 
 _PATH = "sys/purge-hold"
 

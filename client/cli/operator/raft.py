@@ -15,7 +15,7 @@ from holdfast.client.cli.operator.raft_join import become_node, how_to_join, joi
 from holdfast.client.cli.operator.raft_join_token import join_token
 from holdfast.client.cli.operator.raft_recover import recover
 from holdfast.client.cli.operator.snapshot import snapshot
-from holdfast.client.cli.output import pairs, table
+from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.config import parse_address
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import HoldfastError

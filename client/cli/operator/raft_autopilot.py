@@ -8,7 +8,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.output import pairs, table
+from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.operator_results import AutopilotConfiguration, AutopilotServer, AutopilotState
 

@@ -8,8 +8,8 @@ from typing import Any, NoReturn, TypeVar
 import click
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.output import Format
-from holdfast.client.cli.server import run_node
+from holdfast.client.cli.commands.server import run_node
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output.formats import table
 
 _TOKENS, _NODES = "sys/join-token", "sys/join-node"
 

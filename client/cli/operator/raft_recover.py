@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app
-from holdfast.client.cli.output import Format
-from holdfast.client.cli.server import run_node
+from holdfast.client.cli.commands.server import run_node
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError
 
 _FOLDERS = click.option(

@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, hidden, pass_app, yes_option
+from holdfast.client.cli.input.text import input_joined, input_line
 from holdfast.client.cli.operation_token_option import (
     operation_token_parameter,
     optional_operation_token,
@@ -15,9 +16,8 @@ from holdfast.client.cli.operation_token_option import (
 )
 from holdfast.client.cli.operator.safety_copy import skip_option
 from holdfast.client.cli.operator.unsent import unsent
-from holdfast.client.cli.output import pairs, table
-from holdfast.client.cli.progress import ProgressLine
-from holdfast.client.cli.text import input_joined, input_line
+from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.cli.output.progress import ProgressLine
 from holdfast.client.replication import change, finish_copy, finish_promotion
 from holdfast.proto.errors import FailedPrecondition
 

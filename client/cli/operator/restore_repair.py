@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
-from holdfast.client.cli.output import Format, table
+from holdfast.client.cli.output.formats import Format, table
 from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:

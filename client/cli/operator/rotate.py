@@ -9,7 +9,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.operator.keys import status_option
-from holdfast.client.cli.output import table, timestamp
+from holdfast.client.cli.output.formats import table, timestamp
 from holdfast.client.durations import parse_duration
 from holdfast.client.key_results import KeyStatus
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output.formats import table
 
 _PATH = "sys/storage/raft/safety-copies"
 

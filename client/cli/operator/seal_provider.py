@@ -8,9 +8,9 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.data import named_values
-from holdfast.client.cli.errors import EXIT_REMOTE
-from holdfast.client.cli.output import pairs, table, timestamp
+from holdfast.client.cli.input.data import named_values
+from holdfast.client.cli.output.errors import EXIT_REMOTE
+from holdfast.client.cli.output.formats import pairs, table, timestamp
 from holdfast.client.local_errors import LocalError
 from holdfast.client.seal_provider_results import HEALTHY, SealProvider, SealProviderHealth, SealProviderList
 

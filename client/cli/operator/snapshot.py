@@ -11,10 +11,10 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.errors import Declined
 from holdfast.client.cli.operator.restore_repair import repair
 from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
-from holdfast.client.cli.output import pairs, table, timestamp
+from holdfast.client.cli.output.errors import Declined
+from holdfast.client.cli.output.formats import pairs, table, timestamp
 from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.snapshot_files import SnapshotInfo, inspect
 

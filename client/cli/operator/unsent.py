@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
-from holdfast.client.cli.errors import EXIT_REMOTE
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output.errors import EXIT_REMOTE
+from holdfast.client.cli.output.formats import table
 from holdfast.client.replication import DR
 from holdfast.proto.errors import FailedPrecondition
 

@@ -12,8 +12,8 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.output import plain
-from holdfast.client.cli.server import find_holdfastd
+from holdfast.client.cli.commands.server import find_holdfastd
+from holdfast.client.cli.output.formats import plain
 from holdfast.client.local_errors import LocalError
 from holdfast.client.upgrade.report import Report, check_upgrade
 from holdfast.client.upgrade.survey import Survey

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple, Self
 from urllib.parse import parse_qs, quote, urlencode, urljoin, urlsplit
 
 from holdfast.client.cli.differences import VAULT_PROGRAM
-from holdfast.client.cli.errors import ReplacementOutput
+from holdfast.client.cli.output.errors import ReplacementOutput
 from holdfast.client.cli.vault.address import Address, parse_vault_address
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
@@ -137,7 +137,7 @@ class VaultClient:
     def logged_in(self, login: LogicalResponse, code: Code) -> LogicalResponse:
         """Validate the MFA that a login requires."""
         from holdfast.client.calls import auth
-        from holdfast.client.cli.api_requests import request_of
+        from holdfast.client.cli.requests.api_requests import request_of
 
         keys = {}
         for method, call in auth.enrolments(login, code).items():

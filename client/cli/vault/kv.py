@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.errors import NoValue
 from holdfast.client.cli.kv.writes import show_rewrite_policy
-from holdfast.client.cli.output import Format
+from holdfast.client.cli.output.errors import NoValue
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.cli.vault.output import (
     data_rows,
     key_values,

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.errors import EXIT_REMOTE
-from holdfast.client.cli.output import Format
+from holdfast.client.cli.output.errors import EXIT_REMOTE
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.cli.vault.output import columns, show, sort_fields
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.output import Format
-from holdfast.client.cli.status import LEADER_FIELDS
+from holdfast.client.cli.commands.status import LEADER_FIELDS
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.cli.vault.client import Request
 from holdfast.client.cli.vault.output import Rows, columns, key_values, show, show_secret
 from holdfast.client.local_errors import LocalError

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.errors import NoValue, ReplacementOutput, Screen
-from holdfast.client.cli.output import Format, plain, table, to_json, to_yaml
+from holdfast.client.cli.output.errors import NoValue, ReplacementOutput, Screen
+from holdfast.client.cli.output.formats import Format, plain, table, to_json, to_yaml
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 from holdfast.proto.errors import NotFound

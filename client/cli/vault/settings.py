@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.responses import RequestShown
+from holdfast.client.cli.output.responses import RequestShown
 from holdfast.client.cli.vault.address import Address, parse_vault_address
 from holdfast.client.cli.vault.token_store import TokenStore
 from holdfast.client.config import ClientConfig, lookup, read_settings
@@ -81,7 +81,7 @@ def create_client(app: App, config: ClientConfig, *, shows_requests: bool) -> Va
 
 def _describe(app: App, config: ClientConfig, address: Address, request: Request) -> str:
     """Return a request as a curl command or a policy, without an unseal key."""
-    from holdfast.client.cli.api_requests import ApiRequest
+    from holdfast.client.cli.requests.api_requests import ApiRequest
 
     data = dict(request.data or {})
     if "key" in data and request.path.startswith(("sys/unseal", "sys/rekey", "sys/generate-root", "sys/replication")):

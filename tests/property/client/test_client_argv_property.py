@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.client.cli.argv import Vocabulary, normalize
+from holdfast.client.cli.input.argv import Vocabulary, normalize
 from holdfast.client.cli.main import cli
 
 WORDS = Vocabulary(

@@ -6,7 +6,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.client.cli.output import to_json, to_yaml
+from holdfast.client.cli.output.formats import to_json, to_yaml
 from holdfast.common import json_codec
 
 NUMBERS = st.from_regex(r"-?(0|[1-9][0-9]{0,30})(\.[0-9]{1,30})?([eE][-+]?[0-9]{1,2})?", fullmatch=True).filter(

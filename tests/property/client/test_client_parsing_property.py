@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.client.calls.call import decode_object, encode_object
-from holdfast.client.cli.data import parse_data
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.input.data import parse_data
+from holdfast.client.cli.output.formats import plain, table
 from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.transport.grpc_errors import LocalError
 

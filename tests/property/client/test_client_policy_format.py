@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.client.cli.policy_format import NotHcl, format_policy
+from holdfast.client.cli.commands.policy_format import NotHcl, format_policy
 from holdfast.core.policy.rules import read
 from holdfast.proto.errors import InvalidArgument
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from support.command_comparison import corpus
 
-from holdfast.client.cli.argv import Vocabulary
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.input.argv import Vocabulary
 from holdfast.client.cli.main import cli
 
 _KNOWN: Sequence[tuple[Difference, str, str]] = (

@@ -18,7 +18,7 @@ import uvloop
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
-from holdfast.client.cli.audit_chain import Chains
+from holdfast.client.cli.commands.audit_chain import Chains
 from holdfast.client.local.node import free_ports
 from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

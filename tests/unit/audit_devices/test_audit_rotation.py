@@ -14,8 +14,8 @@ import pytest
 
 from holdfast.audit_devices import file as file_module
 from holdfast.audit_devices.file import FileDevice
-from holdfast.client.cli import audit_chain
-from holdfast.client.cli.audit_chain import Chains
+from holdfast.client.cli.commands import audit_chain
+from holdfast.client.cli.commands.audit_chain import Chains
 from holdfast.core.audit import AuditEntry
 from holdfast.core.audit.worker_chains import ENDED, STARTED
 from holdfast.core.audit_search import scanner

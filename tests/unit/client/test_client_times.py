@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from holdfast.client.cli.audit_search import search
-from holdfast.client.cli.times import parse_time
+from holdfast.client.cli.commands.audit_search import search
+from holdfast.client.cli.input.times import parse_time
 from holdfast.client.local_errors import LocalError
 
 NOW = datetime(2026, 3, 22, 15, 5, tzinfo=UTC)

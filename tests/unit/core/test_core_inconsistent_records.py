@@ -11,7 +11,7 @@ from support.node.stored_state import store
 from support.sample_plugins.accounts import AccountsEngine, Outside
 from support.sample_plugins.damaging_engine import GARBAGE, damage
 
-from holdfast.client.cli.errors import next_step
+from holdfast.client.cli.output.errors import next_step
 from holdfast.core.plugin import Response, SideEffect, records
 from holdfast.engines.transit.engine import TransitEngine
 from holdfast.proto import errors

@@ -12,7 +12,7 @@ import pytest
 from support.checkout import tracked
 
 from holdfast.chaos.alert_rules import load_rules
-from holdfast.client.cli.argv import Vocabulary, normalize
+from holdfast.client.cli.input.argv import Vocabulary, normalize
 from holdfast.client.cli.main import cli as holdfast
 from holdfast.server.main import cli as holdfastd
 

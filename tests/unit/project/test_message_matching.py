@@ -26,8 +26,8 @@ EXCEPTIONS = {
     "gateways/vault/vault_mode.py:_has_only_advice",
     "server/members/forwarding.py:_request",
     # These only avoid printing the same text twice.
-    "client/cli/errors.py:_is_shown",
-    "client/cli/run.py:_refresh",
+    "client/cli/output/errors.py:_is_shown",
+    "client/cli/commands/run.py:_refresh",
     "cluster/replication/receiver.py:step",
 }
 

@@ -15,7 +15,7 @@ MECHANISMS = {
         r"os\.fsync\(|os\.replace\b|(?:partial|temporary|fresh)\)?\.replace\(",
         {
             "client/agent/files.py": "sets the owner, and Windows permissions",
-            "client/cli/policy.py": "edits the user's source file, on any file system",
+            "client/cli/commands/policy.py": "edits the user's source file, on any file system",
             "client/config.py": "checks the permissions before it writes the token",
             "client/contexts/store.py": "checks the permissions before it writes the token",
             "client/snapshot_files.py": "streams a snapshot",

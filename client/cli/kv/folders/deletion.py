@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.client.cli.app import App
+from holdfast.client.cli.input.times import parse_time
 from holdfast.client.cli.kv.folders.folder import BATCH_SIZE, Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting
 from holdfast.client.cli.kv.pages import count_secrets
 from holdfast.client.cli.kv.paths import SecretLocation
-from holdfast.client.cli.output import timestamp
-from holdfast.client.cli.times import parse_time
+from holdfast.client.cli.output.formats import timestamp
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied
 

@@ -15,7 +15,7 @@ from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import Report, Result, Status, attempting
 from holdfast.client.cli.kv.output_file import create_output
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
-from holdfast.client.cli.output import Format
+from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import FailedPrecondition
 

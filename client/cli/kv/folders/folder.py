@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.app import App
-from holdfast.client.cli.command_client import QuietClient
 from holdfast.client.cli.kv.folders.report import Result, attempting
 from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
-from holdfast.client.cli.progress import ProgressLine
+from holdfast.client.cli.output.progress import ProgressLine
+from holdfast.client.cli.requests.command_client import QuietClient
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.common.kv_paths import is_missing_route

@@ -9,7 +9,7 @@ import click
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.times import FORMS
+from holdfast.client.cli.input.times import FORMS
 from holdfast.client.local_errors import LocalError
 
 recursive_option = click.option("--recursive", is_flag=True, help="Apply to every secret below the folder PATH.")

@@ -12,9 +12,9 @@ import click
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.errors import Declined, RequestDenied
 from holdfast.client.cli.kv.pages import count_secrets
-from holdfast.client.cli.output import Format, plain
+from holdfast.client.cli.output.errors import Declined, RequestDenied
+from holdfast.client.cli.output.formats import Format, plain
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 CHANGED = "it changed after the preview, and was left as it is"

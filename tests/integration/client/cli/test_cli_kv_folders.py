@@ -25,7 +25,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.data_files.folder_document import Entry, format_document
 from holdfast.client.cli.kv.binary import BINARY_BYTES_MAX
 from holdfast.client.cli.kv.folders.folder import Folder
-from holdfast.client.cli.progress import ProgressLine
+from holdfast.client.cli.output.progress import ProgressLine
 from holdfast.proto.errors import Unavailable
 
 SECRETS = {"shop": {"a": "no"}, "shop/db": {"password": "hunter2", "port": 5432}, "top": {"a": "007"}}

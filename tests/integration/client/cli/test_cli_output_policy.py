@@ -14,9 +14,9 @@ from support.processes.command import CommandResult, Holdfast
 from support.processes.running import Running, read_files, running_cluster
 
 from holdfast.client import Client
-from holdfast.client.cli.api_requests import request_of
 from holdfast.client.cli.app import Group
 from holdfast.client.cli.main import cli
+from holdfast.client.cli.requests.api_requests import request_of
 
 POLICY = 'path "secret/data/web/*" { capabilities = ["read"] }'
 FILE = re.compile(
@@ -33,7 +33,7 @@ OUTSIDE = (
     "os.execvpe",
     "os.posix_spawn",
     "webbrowser.open",
-    "holdfast.client.cli.server.find_holdfastd",
+    "holdfast.client.cli.commands.server.find_holdfastd",
 )
 """What a command that really runs may call. gRPC has its own sockets."""
 

@@ -25,9 +25,9 @@ from support.vault.rehearsal_estate import MARKUP, Estate, count_connections, es
 from support.vault.vault_snapshots import raft_vault
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
+from holdfast.client.cli.commands.server import find_holdfastd
 from holdfast.client.cli.migrate import rehearse as command
 from holdfast.client.cli.migrate import verification
-from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.migration.accepted import finding_id
 from holdfast.client.migration.rehearsal import renewals, run
 from holdfast.client.migration.rehearsal.node import throwaway_node

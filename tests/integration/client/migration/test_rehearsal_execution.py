@@ -12,8 +12,8 @@ from support.sample_plugins import binary as plugins
 from support.vault.rehearsal_estate import rule, token_with
 from support.vault.vault_snapshots import RaftVault, raft_vault
 
+from holdfast.client.cli.commands.server import find_holdfastd
 from holdfast.client.cli.migrate import rehearsal_output
-from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.migration.rehearsal import run
 from holdfast.client.migration.rehearsal.coverage import Coverage, Status
 from holdfast.client.migration.rehearsal.execution.api import Api

@@ -14,8 +14,8 @@ from holdfast.client.agent.persistence import FILE_NAME, PersistentCache
 from holdfast.client.agent.proxy.settings import PersistSettings
 from holdfast.client.agent.quiescence import Quiescence
 from holdfast.client.agent.settings import LogSettings, read
-from holdfast.client.cli.agent import _client_config, _client_config_like_vault
 from holdfast.client.cli.app import App
+from holdfast.client.cli.commands.agent import _client_config, _client_config_like_vault
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.client.cli.audit_chain import Chains, verify_files
+from holdfast.client.cli.commands.audit_chain import Chains, verify_files
 from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 
 

@@ -58,4 +58,10 @@ def test_only_commands_about_one_node_read_the_seal_status_of_the_first_address(
     callers = {
         str(file.relative_to(package)) for file in package.rglob("*.py") if b".sys.seal_status(" in file.read_bytes()
     }
-    assert callers == {"api_operators.py", "cli/operator/raft.py", "cli/status.py", "demo.py", "local/cluster.py"}
+    assert callers == {
+        "api_operators.py",
+        "cli/operator/raft.py",
+        "cli/commands/status.py",
+        "demo.py",
+        "local/cluster.py",
+    }

@@ -22,11 +22,11 @@ import holdfast
 from holdfast import installation
 from holdfast.client import LocalError
 from holdfast.client.cli.app import App
-from holdfast.client.cli.errors import next_step
+from holdfast.client.cli.commands.server import run_node
 from holdfast.client.cli.main import cli, run
 from holdfast.client.cli.operator import diagnose as operator_diagnose
 from holdfast.client.cli.operator.raft import _text
-from holdfast.client.cli.server import run_node
+from holdfast.client.cli.output.errors import next_step
 from holdfast.client.config import TOKEN_FILE_NAME
 from holdfast.client.operator_results import Peer, PeerList
 from holdfast.proto import errors

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.client.cli.data import FILE_BYTES_MAX, parse_data
+from holdfast.client.cli.input.data import FILE_BYTES_MAX, parse_data
 from holdfast.client.transport.grpc_errors import LocalError
 
 

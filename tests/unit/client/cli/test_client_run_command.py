@@ -17,7 +17,7 @@ from support.virtual.virtual_agent import Cluster
 
 from holdfast.client import renewal
 from holdfast.client.agent import secrets, watches
-from holdfast.client.cli import run
+from holdfast.client.cli.commands import run
 from holdfast.client.results import KvEventKind, LogicalResponse
 from holdfast.proto.errors import OutcomeUnknown, Overloaded, PermissionDenied, Unavailable
 

@@ -6,10 +6,11 @@ from unittest import mock
 
 import pytest
 
-from holdfast.client.cli import main, run
+from holdfast.client.cli import main
 from holdfast.client.cli.app import App
+from holdfast.client.cli.commands import run
+from holdfast.client.cli.commands.run import EnvBinding
 from holdfast.client.cli.kv.paths import SecretLocation
-from holdfast.client.cli.run import EnvBinding
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from holdfast.client.cli.ssh_arguments import find_user
+from holdfast.client.cli.commands.ssh_arguments import find_user
 from holdfast.client.local_errors import LocalError
 
 

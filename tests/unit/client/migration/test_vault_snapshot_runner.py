@@ -8,8 +8,8 @@ from support.inputs.generated_snapshots import open_generated, translate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, encode_message
-from holdfast.client.cli import errors as cli_errors
 from holdfast.client.cli.migrate.snapshot_output import exit_code
+from holdfast.client.cli.output import errors as cli_errors
 from holdfast.client.migration.snapshot import importer
 from holdfast.client.migration.snapshot.errors import SnapshotError, Unsupported
 from holdfast.client.migration.snapshot.fields import Fields

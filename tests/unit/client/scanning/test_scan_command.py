@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 from support.processes.command import CommandResult, run_cli
 
-from holdfast.client.cli import scan as scan_command
+from holdfast.client.cli.commands import scan as scan_command
 from holdfast.client.scanning import files
 
 PAGE = Path(__file__).parents[4] / "docs/reference/scan.md"
@@ -53,7 +53,7 @@ def test_secrets_are_output_only_to_programs_and_one_file_at_a_time(folder: Path
         (folder / name).write_text(f"DB_PASSWORD={VALUE}\n")
     refused = scan("-extract a.env b.env")
     assert (refused.code, refused.out) == (1, "")
-    with mock.patch("holdfast.client.cli.scan.sys"):
+    with mock.patch("holdfast.client.cli.commands.scan.sys"):
         refused = scan("-extract a.env")
     assert refused.code == 1
     assert VALUE not in refused.out + refused.err

@@ -16,7 +16,7 @@ from support.node.workers import NodeWithWorkers, node_with_workers
 from support.virtual.virtual_time import virtual
 
 from holdfast.auth.approle import ApproleMethod
-from holdfast.client.cli.audit_chain import Chains
+from holdfast.client.cli.commands.audit_chain import Chains
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.clock import elapsed_s

@@ -1,0 +1,139 @@
+"""`holdfast lease`: looks up, renews and revokes leases."""
+
+from __future__ import annotations
+
+import click
+
+from holdfast.client import config
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.commands.logical import show_response
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.output.responses import envelope
+from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import InvalidArgument, NotFound
+
+
+@click.group("lease", cls=Group, context_settings=SETTINGS)
+def lease() -> None:
+    """Look up, renew and revoke leases.
+
+    \b
+    Examples:
+      holdfast lease lookup database/creds/web/LEASE
+      holdfast lease renew -increment=1h database/creds/web/LEASE
+      holdfast lease revoke -prefix database/creds/web
+    """
+
+
+@lease.command(cls=Command, context_settings=SETTINGS)
+@click.argument("lease_id", metavar="LEASE", shell_complete=completers.leases)
+@pass_app
+def lookup(app: App, lease_id: str) -> None:
+    """Show a lease's issue time and remaining TTL.
+
+    \b
+    Example:
+      holdfast lease lookup database/creds/web/LEASE
+    """
+    with app.client() as client:
+        response = client.logical.write("sys/leases/lookup", {"lease_id": lease_id})
+    show_response(app, response, "")
+
+
+@lease.command(cls=Command, context_settings=SETTINGS)
+@click.argument("lease_id", metavar="LEASE", shell_complete=completers.leases)
+@click.option("--increment", default="", metavar="DURATION", help="Requested TTL, counted from now.")
+@pass_app
+def renew(app: App, lease_id: str, increment: str) -> None:
+    """Renew a lease, up to its maximum TTL.
+
+    \b
+    Examples:
+      holdfast lease renew database/creds/web/LEASE
+      holdfast lease renew -increment=1h database/creds/web/LEASE
+    """
+    parameters = {"lease_id": lease_id} | (
+        {"increment": increment or 0} if increment or app.follows(Difference.REQUESTS) else {}
+    )
+    with app.client() as client:
+        response = client.logical.write("sys/leases/renew", parameters)
+    show_response(app, response, "")
+
+
+@lease.command(cls=Command, context_settings=SETTINGS)
+@click.argument("lease_id", metavar="LEASE|PREFIX", shell_complete=completers.leases)
+@click.option("--prefix", is_flag=True, help="Revoke all leases and tokens issued under this path.")
+@click.option(
+    "-f", "--force", is_flag=True, help="With -prefix: remove the leases even if revoking their secrets fails."
+)
+@click.option("--sync", is_flag=True, help="Wait for the revocation instead of queuing it on the leader.")
+@click.option(
+    "--local",
+    is_flag=True,
+    help="With -prefix -sync: succeed even if another cluster has such leases. Also HOLDFAST_REVOKE_LOCAL=true.",
+)
+@ignored_yes_option
+@pass_app
+def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local: bool) -> None:  # noqa: FBT001
+    """Revoke a lease, or all leases under a prefix.
+
+    \b
+    Examples:
+      holdfast lease revoke database/creds/web/LEASE
+      holdfast lease revoke -prefix database/creds/web
+      holdfast lease revoke -prefix auth/userpass/login/amy
+      holdfast lease revoke -prefix -force database
+    """
+    if force and not prefix:
+        raise LocalError("-force requires -prefix.", field="-force")
+    if local and not prefix:
+        raise LocalError("-local requires -prefix.", field="-local")
+    if app.follows(Difference.NOTHING_TO_DO):
+        _revoke_as_vault(app, lease_id.strip("/"), prefix=prefix, force=force, sync=sync, local=local)
+        return
+    if force and sync:
+        raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
+    data: dict[str, object] = {"sync": True} if sync else {}
+    if prefix:
+        call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{lease_id.strip('/')}"
+    else:
+        call, data = "sys/leases/revoke", {"lease_id": lease_id, "sync": sync}
+    if prefix and sync and (local or _is_local_by_default(app)):
+        data["local"] = True
+    with app.client() as client:
+        try:
+            response = client.logical.write(call, data)
+        except InvalidArgument:
+            if not data.pop("local", False):
+                raise
+            response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
+    tokens = (response.data or {}).get("revoked")
+    if tokens == 0:
+        notes = "".join(f" Note that {warning}." for warning in response.warnings[1:])  # the first repeats the error
+        raise NotFound(f"nothing was revoked: no lease or token exists under this path.{notes}")
+    if tokens is not None:
+        app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
+        return
+    show_response(app, response, "", done="Revoked." if sync else "Revocation queued.")
+
+
+def _revoke_as_vault(app: App, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
+    data = {} if force else {"sync": sync}
+    if prefix and sync and (local or _is_local_by_default(app)):
+        data["local"] = True
+    app.write(f"sys/leases/revoke{'-force' if force else '-prefix' if prefix else ''}/{target}", data)
+    if force:
+        click.echo(f"Success! Force revoked any leases with prefix: {target}")
+    elif sync:
+        click.echo(f"Success! Revoked {'any leases with prefix' if prefix else 'lease'}: {target}")
+    else:
+        click.echo("All revocation operations queued successfully!")
+
+
+def _is_local_by_default(app: App) -> bool:
+    text = config.lookup(app.variables, "REVOKE_LOCAL") or "false"
+    try:
+        return bool(click.BOOL.convert(text, None, None))
+    except click.BadParameter:
+        raise LocalError(f"HOLDFAST_REVOKE_LOCAL must be true or false, not {text!r}.", field="-local") from None

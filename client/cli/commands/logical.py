@@ -1,0 +1,204 @@
+"""`holdfast read|write|patch|list|delete`: generic operations on API paths."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app, raw_format_option
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.output.auth_output import show_auth
+from holdfast.client.cli.output.errors import reading
+from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.cli.output.responses import envelope, lease_rows
+from holdfast.client.local_errors import LocalError
+from holdfast.common.kv_paths import KvPath
+from holdfast.proto.errors import HoldfastError, NotFound
+
+if TYPE_CHECKING:
+    from holdfast.client.results import LogicalResponse
+    from holdfast.client.sync import Client
+
+_path = click.argument("path", shell_complete=completers.any_path)
+_data = click.argument("data", nargs=-1, shell_complete=completers.data)
+_snapshot_id = click.option("--snapshot-id", default="", metavar="ID", help="Read from this loaded snapshot.")
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@_path
+@_data
+@field_option
+@raw_format_option
+@_snapshot_id
+@pass_app
+def read(app: App, path: str, data: tuple[str, ...], field: str, snapshot_id: str) -> None:
+    """Read data from an API path.
+
+    \b
+    Examples:
+      holdfast read auth/token/lookup-self
+      holdfast read -format=json secret/data/myapp/db
+    """
+    parameters = app.data(data).fields | ({"read_snapshot_id": snapshot_id} if snapshot_id else {})
+    if app.settings.get("format") == "raw":
+        _print_body(app, path, parameters)
+        return
+    with reading(path.strip("/")), app.client() as client, _kv_path_hint(app, client, path, "get"):
+        response = client.logical.read(path, parameters)
+        if response.data is None and not (app.follows(Difference.OUTPUT) and response.request_id):
+            raise NotFound("no data exists at this path.")
+    show_response(app, response, field)
+
+
+def _print_body(app: App, path: str, parameters: dict[str, Any]) -> None:
+    from holdfast.client.cli.vault.client import Request
+
+    app.vault_client().download(Request("read", path, parameters), sys.stdout.buffer.write)
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@_path
+@_data
+@click.option("-f", "--force", is_flag=True, help="Allow a write without data.")
+@field_option
+@pass_app
+def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -> None:  # noqa: FBT001
+    """Write data to an API path.
+
+    Data arguments have the same syntax as in `holdfast kv put`.
+
+    \b
+    Examples:
+      holdfast write secret/data/myapp/db @request.json
+      holdfast write -force sys/step-down
+    """
+    if not data and not force:
+        raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
+    parameters = app.data(data).fields
+    with app.client() as client, _kv_path_hint(app, client, path, "put"):
+        response = client.logical.write(path, parameters, ignore_unknown=True)
+    show_response(app, response, field, done="Written.", vault=f"Success! Data written to: {path.strip('/')}")
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@_path
+@_data
+@click.option("-f", "--force", is_flag=True, help="Allow a patch without data.")
+@field_option
+@pass_app
+def patch(app: App, path: str, data: tuple[str, ...], field: str, *, force: bool) -> None:
+    """Update part of the data at an API path.
+
+    Requires the "patch" capability. Data arguments have the same syntax as in `holdfast kv put`.
+
+    \b
+    Example:
+      holdfast patch secret/data/myapp/db @request.json
+    """
+    if not data and not force:
+        raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
+    parameters = app.data(data).fields
+    with app.client() as client, _kv_path_hint(app, client, path, "patch"):
+        response = client.logical.patch(path, parameters, ignore_unknown=True)
+    show_response(app, response, field, done="Changed.", vault=f"Success! Data written to: {path.strip('/')}")
+
+
+@click.command("list", cls=Command, context_settings=SETTINGS)
+@_path
+@_data
+@click.option("--detailed", is_flag=True, help="Also show the details that the path has for each key.")
+@_snapshot_id
+@pass_app
+def list_(app: App, path: str, data: tuple[str, ...], snapshot_id: str, *, detailed: bool) -> None:
+    """List the keys under an API path.
+
+    \b
+    Examples:
+      holdfast list secret/metadata/myapp
+      holdfast list secret/metadata/myapp limit=10 after=db
+    """
+    parameters = app.data(data).fields | ({"read_snapshot_id": snapshot_id} if snapshot_id else {})
+    with reading(path.strip("/")), app.client() as client, _kv_path_hint(app, client, path, "list"):
+        if detailed or app.follows(Difference.OUTPUT):
+            from holdfast.client.cli.vault.output import show_keys
+
+            show_keys(app, lambda: client.logical.list(path, parameters), path.strip("/"), detailed=detailed)
+            return
+        keys = (client.logical.list(path, parameters).data or {}).get("keys")
+        if not isinstance(keys, list) or not keys:
+            raise NotFound("no keys exist under this path.")
+    names = sorted(str(key) for key in keys)
+    app.show(names, lambda: table(["Keys"], [[name] for name in names]))
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@_path
+@_data
+@field_option
+@pass_app
+def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
+    """Delete the data at an API path.
+
+    \b
+    Example:
+      holdfast delete secret/data/myapp/db
+    """
+    parameters = app.data(data).fields
+    with app.client() as client, _kv_path_hint(app, client, path, "delete"):
+        response = client.logical.delete(path, parameters)
+    if response.data is None and app.follows(Difference.OUTPUT):
+        field = ""
+    show_response(
+        app, response, field, done="Deleted.", vault=f"Success! Data deleted (if it existed) at: {path.strip('/')}"
+    )
+
+
+@contextmanager
+def _kv_path_hint(app: App, client: Client, path: str, command: str) -> Iterator[None]:
+    """Add a hint to NotFound when a KV version 2 path lacks its `data/` or `metadata/` segment."""
+    try:
+        yield
+    except NotFound:
+        found = None if app.follows(Difference.ERRORS) else _find_kv_path(app, client, path)
+        if found is None or found.is_api_path:
+            raise
+        api_path = found.api_path(command).rstrip("/")
+        raise NotFound(
+            f"{found.mount} is a KV version 2 mount. Use `holdfast kv {command} {path}` or the API path {api_path}."
+        ) from None
+
+
+def _find_kv_path(app: App, client: Client, path: str) -> KvPath | None:
+    """Split a path at its mount. Return None unless that is a KV version 2 mount."""
+    try:
+        with app.preparing(client) as reader:
+            mount = reader.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
+    except HoldfastError:
+        return None
+    if mount.get("type") != "kv" or mount["options"].get("version") == "1":
+        return None
+    return KvPath(mount["path"], f"{path.strip('/')}/".removeprefix(mount["path"]))
+
+
+def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "", vault: str = "") -> None:
+    """Print an engine's response. `done` is the message for a response without data, and `vault` is Vault's."""
+    if app.follows(Difference.OUTPUT):
+        from holdfast.client.cli.vault.output import show_secret
+
+        show_secret(app, response, field, done=vault)
+        return
+    if response.auth:  # a login
+        show_auth(app, response, field)
+        return
+    rows = lease_rows(response) | (response.data or {})
+    if field:
+        app.show_field(rows, field)
+        return
+    if response.auth is not None:
+        rows |= {name: value for name, value in response.auth.items() if value not in (None, "")}
+    app.show(envelope(response), lambda: pairs(rows) if rows else done or "No data.")

@@ -1,0 +1,211 @@
+"""`holdfast namespace`: manages namespaces, which have their own mounts, policies and tokens."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import (
+    SETTINGS,
+    App,
+    Command,
+    Group,
+    InputReader,
+    field_option,
+    ignored_yes_option,
+    pass_app,
+    yes_option,
+)
+from holdfast.client.cli.commands.logical import show_response
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.input.data import named_values
+from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.cli.vault.output import show_keys
+from holdfast.client.local_errors import LocalError
+from holdfast.client.results import LogicalResponse
+
+_BASE = "sys/namespaces"
+
+_metadata_option = click.option(
+    "--custom-metadata", multiple=True, metavar="KEY=VALUE", help="Custom metadata to set. Can be repeated."
+)
+
+
+@click.group("namespace", cls=Group, context_settings=SETTINGS)
+def namespace() -> None:
+    """Create, list, lock and delete namespaces.
+
+    Paths are relative to -namespace, or to the root namespace by default.
+
+    \b
+    Examples:
+      holdfast namespace create team
+      holdfast namespace create -namespace=team web
+      holdfast kv put -namespace=team/web -mount=kv db password=-
+    """
+
+
+@namespace.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", shell_complete=completers.namespaces)
+@_metadata_option
+@field_option
+@pass_app
+def create(app: App, path: str, custom_metadata: tuple[str, ...], field: str) -> None:
+    """Create a namespace.
+
+    It starts with no mounts, policies or tokens.
+
+    \b
+    Examples:
+      holdfast namespace create team
+      holdfast namespace create -custom-metadata=owner=web team/web
+    """
+    metadata = _parse_metadata(custom_metadata)
+    with app.client() as client:
+        _show(app, client.logical.write(_path(path), {"custom_metadata": metadata} if metadata else None), field)
+
+
+@namespace.command("list", cls=Command, context_settings=SETTINGS)
+@click.option("--recursive", is_flag=True, help="Include nested namespaces at every depth.")
+@click.option("--detailed", is_flag=True, help="Also show each namespace's ID and lock state.")
+@pass_app
+def list_(app: App, recursive: bool, detailed: bool) -> None:  # noqa: FBT001
+    """List the child namespaces.
+
+    \b
+    Examples:
+      holdfast namespace list
+      holdfast namespace list -namespace=team -recursive
+    """
+    with app.client() as client:
+        parameters = {"recursive": True} if recursive else None
+        if app.follows(Difference.OUTPUT):
+            show_keys(app, lambda: client.logical.list(_BASE, parameters), _BASE, detailed=detailed)
+            return
+        data: dict[str, Any] = client.logical.list(_BASE, parameters).data or {}
+    if not detailed:
+        app.show(data["keys"], lambda: "\n".join(["Keys", "----", *data["keys"]]))
+        return
+    rows = [[path, info["id"], "yes" if info["locked"] else ""] for path, info in data["key_info"].items()]
+    app.show(data["key_info"], lambda: table(["Path", "ID", "Locked"], rows))
+
+
+@namespace.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", shell_complete=completers.namespaces)
+@pass_app
+def lookup(app: App, path: str) -> None:
+    """Show a namespace's details.
+
+    \b
+    Example:
+      holdfast namespace lookup team
+    """
+    with app.client() as client:
+        _show(app, client.logical.read(_path(path)))
+
+
+@namespace.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", shell_complete=completers.namespaces)
+@_metadata_option
+@click.option(
+    "--remove-custom-metadata", multiple=True, metavar="KEY", help="Custom metadata key to remove. Can be repeated."
+)
+@field_option
+@pass_app
+def patch(
+    app: App, path: str, field: str, custom_metadata: tuple[str, ...], remove_custom_metadata: tuple[str, ...]
+) -> None:
+    """Update some keys of a namespace's custom metadata.
+
+    \b
+    Example:
+      holdfast namespace patch -custom-metadata=owner=web -remove-custom-metadata=cost team
+    """
+    changes: dict[str, str | None] = {**_parse_metadata(custom_metadata), **dict.fromkeys(remove_custom_metadata)}
+    if not changes:
+        raise LocalError("specify a change with -custom-metadata or -remove-custom-metadata.", field="-custom-metadata")
+    with app.client() as client:
+        _show(app, client.logical.patch(_path(path), {"custom_metadata": changes}), field)
+
+
+@namespace.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", shell_complete=completers.namespaces)
+@yes_option
+@pass_app
+def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
+    """Delete a namespace and destroy all its data.
+
+    Its child namespaces must be deleted first.
+
+    \b
+    Example:
+      holdfast namespace delete team/web
+    """
+    app.confirm(f"This permanently destroys everything in the namespace {path.strip('/')}/.", yes=yes)
+    app.delete(_path(path))
+    app.print_message("Deleted.", vault=f"Success! Namespace deleted at: {path.strip('/')}/")
+
+
+@namespace.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", default="", shell_complete=completers.namespaces)
+@ignored_yes_option
+@pass_app
+def lock(app: App, path: str) -> None:
+    """Lock a namespace and its descendants.
+
+    They serve no requests until they are unlocked. The unlock key is shown only once.
+
+    \b
+    Examples:
+      holdfast namespace lock team
+      holdfast namespace lock -namespace=team -yes
+    """
+    with app.client() as client:
+        _show(app, client.logical.write(_lock_path("lock", path)))
+
+
+@namespace.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path", default="", shell_complete=completers.namespaces)
+@click.option(
+    "--unlock-key",
+    default="",
+    metavar="KEY",
+    help="Key returned by `lock`, or - to be prompted. Not needed with a root token.",
+)
+@pass_app
+def unlock(app: App, path: str, unlock_key: str) -> None:
+    """Unlock a namespace.
+
+    \b
+    Examples:
+      holdfast namespace unlock -unlock-key=- team
+      holdfast namespace unlock team
+    """
+    key = InputReader().read("the unlock key").strip() if unlock_key == "-" else unlock_key
+    app.write(_lock_path("unlock", path), {"unlock_key": key} if key else None)
+    app.print_message("Unlocked.")
+
+
+def _path(path: str) -> str:
+    name = path.strip("/")
+    if not name:
+        raise LocalError("a namespace path is required.", field="path")
+    return f"{_BASE}/{name}"
+
+
+def _lock_path(verb: str, path: str) -> str:
+    return f"{_BASE}/api-lock/{verb}/{path.strip('/')}".rstrip("/")
+
+
+def _parse_metadata(pairs_: tuple[str, ...]) -> dict[str, str]:
+    return named_values(pairs_, "-custom-metadata=key=value", field="-custom-metadata")
+
+
+def _show(app: App, response: LogicalResponse, field: str = "") -> None:
+    data = response.data or {}
+    if field or app.follows(Difference.OUTPUT):
+        show_response(app, response, field)
+    else:
+        app.show(data, lambda: pairs(data))

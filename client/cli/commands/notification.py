@@ -1,0 +1,206 @@
+"""`holdfast notification`: sends change events, and what needs attention, to HTTPS endpoints."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import IO
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.output.errors import EXIT_REMOTE
+from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.notifications import Notifications
+from holdfast.proto.errors import InvalidArgument
+
+_SHOWN_ONCE = "Give this signing secret to the receiver. It cannot be read again."
+
+
+@click.group(cls=Group, context_settings=SETTINGS)
+def notification() -> None:
+    """Send changes and expiry warnings to webhooks and chats.
+
+    A subscription sends KV's change events, and the items that enter or leave `operator attention`. A message never
+    contains a secret's value.
+
+    \b
+    Examples:
+      holdfast notification allow -host=deploy.example.com
+      holdfast notification write deploy -url=@url.txt -path='secret/shop/*'
+      holdfast notification test deploy
+    """
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.option(
+    "--host", "hosts", multiple=True, required=True, metavar="HOST[:PORT]", help="Host to allow. Can be repeated."
+)
+@click.option("--network", "networks", multiple=True, metavar="CIDR", help="Private network to allow. Can be repeated.")
+@pass_app
+def allow(app: App, hosts: tuple[str, ...], networks: tuple[str, ...]) -> None:
+    """Replace the destinations that subscriptions may use.
+
+    A URL needs an allowed host, and that must resolve to a public address or into an allowed network. -host='' allows
+    nothing. Needs sudo in the root namespace.
+
+    \b
+    Example:
+      holdfast notification allow -host=hooks.slack.com -host='*.example.com:8443' -network=10.20.0.0/16
+    """
+    with _connect(app) as notifications:
+        data = notifications.allow(list(hosts), list(networks))
+    app.show(data, lambda: pairs(data))
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@pass_app
+def destinations(app: App) -> None:
+    """Show the destinations that subscriptions may use.
+
+    \b
+    Example:
+      holdfast notification destinations
+    """
+    with _connect(app) as notifications:
+        data = notifications.read_destinations()
+    app.show(data, lambda: pairs(data))
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name")
+@click.option("--url", metavar="URL", help="The receiver's HTTPS URL, @FILE, or - for standard input.")
+@click.option("--receiver-ca", type=click.File(), metavar="FILE", help="The receiver's CA (PEM). Needs -url.")
+@click.option("--message-format", type=click.Choice(["standard", "slack"]), help="The form of the messages.")
+@click.option("--type", "types", multiple=True, metavar="PATTERN", help="Type to send. Can be repeated.")
+@click.option("--path", "paths", multiple=True, metavar="PATTERN", help="Path to report on. Can be repeated.")
+@click.option("--paused", type=bool, metavar="true|false", help="Whether messages wait instead of being sent.")
+@pass_app
+def write(
+    app: App,
+    name: str,
+    url: str | None,
+    receiver_ca: IO[str] | None,
+    message_format: str | None,
+    types: tuple[str, ...],
+    paths: tuple[str, ...],
+    paused: bool | None,  # noqa: FBT001
+) -> None:
+    """Create a subscription, or change the given settings.
+
+    A new one selects all types and paths by default, and its signing secret is printed once. The caller who sets
+    the URL becomes the owner, and messages name only what the owner may see.
+
+    \b
+    Examples:
+      holdfast notification write deploy -url=@url.txt -type='kv-v2/data-*' -path='secret/shop/*'
+      holdfast notification write owners -url=- -message-format=slack -type='attention/*'
+      holdfast notification write deploy -paused=false
+    """
+    if url is not None and not (url := str(app.data((f"url={url}",)).fields["url"]).strip()):
+        raise InvalidArgument("-url is empty: give the receiver's HTTPS URL", field="url")
+    with _connect(app) as notifications:
+        secret = notifications.write(
+            name,
+            url=url,
+            ca_cert=None if receiver_ca is None else receiver_ca.read(),
+            message_format=message_format,
+            types=list(types) or None,
+            paths=list(paths) or None,
+            paused=paused,
+        )
+    if secret is None:
+        app.print_message(f"The subscription {name} is updated.")
+    else:
+        _show_secret(app, secret)
+
+
+@notification.command("list", cls=Command, context_settings=SETTINGS)
+@pass_app
+def list_(app: App) -> None:
+    """List the subscriptions with their state.
+
+    \b
+    Example:
+      holdfast notification list
+    """
+    with _connect(app) as notifications:
+        found = notifications.list()
+    rows = [[name, one["state"], one["waiting"], one["owner"], one["last_error"] or "-"] for name, one in found.items()]
+    headings = ["Name", "State", "Waiting", "Owner", "Last Error"]
+    app.show(found, lambda: table(headings, rows) if rows else "There are no subscriptions.")
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name")
+@pass_app
+def read(app: App, name: str) -> None:
+    """Show a subscription and its state.
+
+    \b
+    Example:
+      holdfast notification read deploy
+    """
+    with _connect(app) as notifications:
+        data = notifications.read(name)
+    app.show(data, lambda: pairs({**data, "ca_cert": "set" if data["ca_cert"] else ""}))
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name")
+@pass_app
+def test(app: App, name: str) -> int:
+    """Send a test message.
+
+    The exit code is 2 if the receiver did not accept it.
+
+    \b
+    Example:
+      holdfast notification test deploy
+    """
+    with _connect(app) as notifications:
+        data = notifications.test(name)
+    app.show(data, lambda: "Delivered." if data["delivered"] else f"Not delivered: {data['error']}.")
+    return 0 if data["delivered"] else EXIT_REMOTE
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name")
+@click.option("--overlap", metavar="DURATION", help="How long the previous secret also signs.  [default: 24h]")
+@pass_app
+def rotate(app: App, name: str, overlap: str | None) -> None:
+    """Replace a subscription's signing secret.
+
+    \b
+    Example:
+      holdfast notification rotate deploy -overlap=1h
+    """
+    with _connect(app) as notifications:
+        _show_secret(app, notifications.rotate(name, overlap=overlap))
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name")
+@ignored_yes_option
+@pass_app
+def delete(app: App, name: str) -> None:
+    """Delete a subscription and its waiting messages.
+
+    \b
+    Example:
+      holdfast notification delete deploy
+    """
+    with _connect(app) as notifications:
+        notifications.delete(name)
+    app.print_message("Deleted.")
+
+
+@contextmanager
+def _connect(app: App) -> Iterator[Notifications]:
+    with app.client() as client:
+        yield Notifications(client)
+
+
+def _show_secret(app: App, secret: str) -> None:
+    data = {"signing_secret": secret}
+    app.show(data, lambda: f"{pairs(data)}\n\n{_SHOWN_ONCE}")

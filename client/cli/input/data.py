@@ -1,0 +1,119 @@
+"""Parsing of data arguments: `key=value`, `key=@file`, `key=-`, `@whole.json` and `-`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from holdfast.client.cli.data_files import format_of, parse_file
+from holdfast.client.cli.input.text import MARK, decode_document, decoded
+from holdfast.client.local_errors import LocalError
+
+FILE_BYTES_MAX = 1024 * 1024
+"""The maximum size of a file or of standard input, in bytes. Equal to the maximum size of a secret."""
+
+_SENSITIVE_KEY = re.compile(
+    r"pass(word|wd|phrase|code)?|pwd|secret|token|private|credential|api.?key|access.?key|encryption.?key|\bkey\b|\bpin\b",
+    re.IGNORECASE,
+)
+
+
+@dataclass(frozen=True)
+class ParsedData:
+    """Parsed data arguments.
+
+    exposed: keys that look secret and whose values were on the command line.
+    marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
+    notes: how values in files were interpreted, such as which keys had references.
+    """
+
+    fields: dict[str, Any] = field(repr=False)
+    exposed: tuple[str, ...] = ()
+    marked: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def parse_data(
+    arguments: Sequence[str], *, read_input: Callable[[str], str], file_format: str | None = None
+) -> ParsedData:
+    """Parse data arguments into an object.
+
+    Values are literal, except that `@name` reads a file, `-` calls `read_input(key)`, and a leading backslash escapes
+    `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object, or a dotenv or
+    YAML file if its name or `file_format` says so. Raises LocalError, whose message never contains a value.
+    """
+    fields: dict[str, Any] = {}
+    exposed: list[str] = []
+    marked: list[str] = []
+    notes: list[str] = []
+    repeated: dict[str, list[str]] = {}
+    for argument in arguments:
+        if argument == "-":
+            _merge(fields, parse_file(read_input(""), file_format or "json", "standard input", notes.append))
+        elif argument.startswith("@"):
+            name = argument[1:]
+            text = _read_file(name, decode_document)
+            _merge(fields, parse_file(text, file_format or format_of(name), name, notes.append))
+        else:
+            key, equals, value = argument.partition("=")
+            if not equals or not key:
+                raise LocalError("invalid data argument. Use key=value, key=@file, key=- or @file.json.", field="data")
+            literal, text = _value(key, value, read_input)
+            if literal and text and _SENSITIVE_KEY.search(key):
+                exposed.append(key)
+            if text.startswith(MARK):
+                marked.append(key)
+            repeated.setdefault(key, []).append(text)
+    _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
+    return ParsedData(fields, tuple(dict.fromkeys(exposed)), tuple(marked), tuple(notes))
+
+
+def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:
+    """Parse literal `name=value` arguments. Raises LocalError.
+
+    written: the expected syntax, for the error message.
+    field: the flag or argument being parsed.
+    """
+    named = dict[str, str]()
+    for argument in arguments:
+        name, equals, value = argument.partition("=")
+        if not name or not equals:
+            raise LocalError(f"expected {written}.", field=field)
+        named[name] = value
+    return named
+
+
+def _value(key: str, value: str, read_input: Callable[[str], str]) -> tuple[bool, str]:
+    """Return whether the value was literally on the command line, and the value."""
+    if value == "-":
+        return False, read_input(key)
+    if value.startswith("@"):
+        return False, _read_file(value[1:], decoded)
+    if value.startswith(("\\@", "\\-")):
+        value = value[1:]
+    return True, value
+
+
+def _merge(fields: dict[str, Any], more: dict[str, Any]) -> None:
+    for key, value in more.items():
+        if key in fields:
+            raise LocalError(f"the key {key!r} is given twice.", field="data")
+        fields[key] = value
+
+
+def _read_file(name: str, decode: Callable[[bytes, str], str]) -> str:
+    try:
+        with Path(name).expanduser().open("rb") as file:
+            return decode_text(file.read(FILE_BYTES_MAX + 1), name, decode)
+    except OSError as problem:
+        raise LocalError(f"cannot read {name}: {problem.strerror}.", field="data") from None
+
+
+def decode_text(content: bytes, source: str, decode: Callable[[bytes, str], str] = decoded) -> str:
+    """Decode `content`, by default as UTF-8. Raises LocalError if it is too large or invalid."""
+    if len(content) > FILE_BYTES_MAX:
+        raise LocalError(f"{source} is larger than 1 MiB, the maximum size of a secret.", field="data")
+    return decode(content, source)
