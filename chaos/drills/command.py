@@ -15,7 +15,8 @@ import click
 from holdfast.chaos.drills.contract import LoggedCommand
 from holdfast.chaos.drills.folder import FOLDER, UNRECORDED, Folder
 from holdfast.client import ClientConfig
-from holdfast.client.cli.app import App, Group
+from holdfast.client.cli.app import App
+from holdfast.client.cli.groups import Group
 from holdfast.client.cli.input.argv import Vocabulary, normalize
 from holdfast.client.cli.main import cli, run
 from holdfast.client.cli.output.errors import EXIT_LOCAL

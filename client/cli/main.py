@@ -13,9 +13,10 @@ from pathlib import Path
 import click
 
 import holdfast
-from holdfast.client.cli.app import SETTINGS, App, Command, Group
+from holdfast.client.cli.app import App
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
 from holdfast.client.cli.differences import VAULT_PROGRAM, VAULT_VERSION, Difference
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.argv import Vocabulary, adapt_switches, normalize
 from holdfast.client.cli.output.errors import EXIT_LOCAL, exit_code, show_usage
 from holdfast.client.system import process

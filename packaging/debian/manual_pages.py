@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 
 from holdfast import __version__
-from holdfast.client.cli.app import GLOBAL_OPTIONS
+from holdfast.client.cli.flags import GLOBAL_OPTIONS
 from holdfast.client.cli.main import cli as holdfast
 from holdfast.client.cli.main import vault_root
 from holdfast.server.main import cli as holdfastd

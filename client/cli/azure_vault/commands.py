@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.azure_vault.output import describe_change, format_changes, format_vault
 from holdfast.client.cli.azure_vault.plan import Change, VaultSettings, plan_changes
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.errors import Declined
 from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.config import ClientConfig, lookup, read_ca_directory
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError

@@ -6,11 +6,13 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.audit_chain import Chains, verify_files
 from holdfast.client.cli.commands.audit_search import search
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.operation_token_option import operation_token_parameter, required_operation_token
 from holdfast.client.cli.output.errors import EXIT_REMOTE

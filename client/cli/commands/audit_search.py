@@ -8,7 +8,8 @@ from typing import Any, TypeVar
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.times import FORMS, parse_time
 from holdfast.client.cli.output.formats import plain, table, timestamp
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.mount_settings import (
     creation_settings,
     enabling_parameters,
@@ -19,6 +19,8 @@ from holdfast.client.cli.commands.mount_settings import (
 )
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.login.commands import METHODS, log_in
 from holdfast.proto.errors import NotFound
 

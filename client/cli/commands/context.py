@@ -7,8 +7,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.config import CONTEXT_VARIABLE
 from holdfast.client.contexts import model

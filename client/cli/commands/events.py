@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 
 
 @click.group(cls=Group, context_settings=SETTINGS)

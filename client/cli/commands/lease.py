@@ -5,10 +5,12 @@ from __future__ import annotations
 import click
 
 from holdfast.client import config
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.responses import envelope
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import InvalidArgument, NotFound

@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app, raw_format_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option, raw_format_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.output.auth_output import show_auth
 from holdfast.client.cli.output.errors import reading
 from holdfast.client.cli.output.formats import pairs, table

@@ -6,20 +6,12 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import (
-    SETTINGS,
-    App,
-    Command,
-    Group,
-    InputReader,
-    field_option,
-    ignored_yes_option,
-    pass_app,
-    yes_option,
-)
+from holdfast.client.cli.app import App, InputReader, pass_app
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option, ignored_yes_option, yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.cli.vault.output import show_keys

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command
 
 
 @click.command("path-help", cls=Command, context_settings=SETTINGS)

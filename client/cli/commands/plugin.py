@@ -7,8 +7,10 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.cli.vault import listings, output
 

@@ -9,10 +9,12 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.commands.policy_format import NotHcl, format_policy
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import FILE_BYTES_MAX, decode_text
 from holdfast.client.cli.input.text import without_mark
 from holdfast.client.cli.output.errors import EXIT_REMOTE, reading

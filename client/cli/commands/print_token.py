@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.local_errors import LocalError
 
 

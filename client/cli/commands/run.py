@@ -16,8 +16,9 @@ import click
 
 from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.agent.schedule import Backoff, Settling
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.paths import SecretLocation, locate
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError

@@ -12,8 +12,9 @@ from typing import Any, NoReturn
 import click
 
 from holdfast import installation
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
 

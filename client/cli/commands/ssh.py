@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.commands.ssh_arguments import find_user
+from holdfast.client.cli.flags import field_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.config import lookup
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import programs, signals

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.operator.seal_provider import health_facts, health_text
 from holdfast.client.cli.output.errors import EXIT_LOCAL
 from holdfast.client.cli.output.formats import pairs, timestamp

@@ -6,12 +6,14 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, hidden, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, hidden, pass_app
 from holdfast.client.cli.commands.access_analysis import format_token_access
 from holdfast.client.cli.commands.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option, ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.input.text import input_line
 from holdfast.client.cli.output.auth_output import show_auth

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.logical import show_response
+from holdfast.client.cli.flags import field_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.text import input_line
 from holdfast.client.config import checked_token
 from holdfast.proto.errors import Unauthenticated

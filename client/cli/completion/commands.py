@@ -16,8 +16,9 @@ from pathlib import Path
 import click
 from click.shell_completion import CompletionItem, ShellComplete
 
-from holdfast.client.cli.app import SETTINGS, App, Command
+from holdfast.client.cli.app import App
 from holdfast.client.cli.completion.scripts import PROGRAM, SCRIPTS, VARIABLE
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.argv import Vocabulary, normalize
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix

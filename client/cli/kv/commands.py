@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option, mount_option, yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.kv.folders.options import is_recursive, permanent_option, recursive_option, since_option
 from holdfast.client.cli.kv.metadata import metadata
 from holdfast.client.cli.kv.pages import preview_option

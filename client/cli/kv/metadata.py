@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option, mount_option, yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.kv.paths import SecretLocation, connect, mount_and_path, warn_of_api_path
 from holdfast.client.cli.output.errors import reading

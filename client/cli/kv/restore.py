@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.flags import mount_option, yes_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.times import FORMS, parse_time
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option
 from holdfast.client.cli.output.errors import Declined

@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.flags import mount_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.pages import print_line
 from holdfast.client.cli.kv.paths import SecretLocation, connect, short_path_hint
 from holdfast.client.cli.output.formats import Format

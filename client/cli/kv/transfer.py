@@ -6,8 +6,10 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.flags import mount_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option, print_line
 from holdfast.client.cli.kv.paths import locate, short_path_hint
 from holdfast.common.kv_paths import is_missing_secret

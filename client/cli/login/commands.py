@@ -8,8 +8,10 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, field_option, hidden, pass_app
+from holdfast.client.cli.app import App, hidden, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import field_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.text import input_line
 from holdfast.client.cli.output.auth_output import show_auth
 from holdfast.client.cli.output.formats import Format, pairs

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.migrate.cutover import activate, verify
 from holdfast.client.cli.migrate.preflight import preflight
 from holdfast.client.cli.migrate.rehearse import rehearse

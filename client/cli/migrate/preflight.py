@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.server import find_holdfastd
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.migrate import snapshot_access, verification
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option, one_line
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.server import find_holdfastd
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.migrate.acceptance import accepted_option
 from holdfast.client.cli.migrate.snapshot_access import check_prerequisites, key_options, open_file, unlock
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination

@@ -7,8 +7,10 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.server import run_node
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Command
 
 
 @click.command(cls=Command, context_settings=SETTINGS)

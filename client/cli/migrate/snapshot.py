@@ -9,7 +9,8 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.migrate import verification
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option
 from holdfast.client.cli.migrate.snapshot_access import check_prerequisites, connect, key_options, open_file, unlock

@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.output.formats import table
 
 

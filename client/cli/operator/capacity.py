@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.output.formats import table
 
 _SECTIONS = {

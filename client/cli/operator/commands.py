@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.status import status_facts, status_text
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.errors import EXIT_LOCAL, EXIT_REMOTE
 from holdfast.client.cli.output.formats import Format, table
 from holdfast.client.cluster_status import read_cluster_status

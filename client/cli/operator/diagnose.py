@@ -7,8 +7,9 @@ from collections.abc import Mapping, Sequence
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.server import run_node
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.operator.production import Cluster, Verdict, check_production
 from holdfast.client.cli.output.formats import plain
 from holdfast.client.local_errors import LocalError

@@ -17,7 +17,8 @@ import click
 import yaml
 
 from holdfast import installation
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.config import lookup
 from holdfast.client.durations import parse_duration

@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unimplemented
 

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, hidden, pass_app, yes_option
+from holdfast.client.cli.app import App, hidden, pass_app
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.text import input_line
 from holdfast.client.cli.output.formats import table
 from holdfast.client.key_results import NewShares, RekeyStatus, RootStatus

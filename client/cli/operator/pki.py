@@ -6,7 +6,9 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.text import decoded, without_mark
 from holdfast.client.cli.output.formats import pairs
 from holdfast.client.local_errors import LocalError

@@ -7,7 +7,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.operation_token_option import operation_token_parameter, optional_operation_token
 from holdfast.client.cli.output.formats import pairs
 

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.operator.raft_autopilot import autopilot, why_unreached
 from holdfast.client.cli.operator.raft_join import become_node, how_to_join, joining_options
 from holdfast.client.cli.operator.raft_join_token import join_token

@@ -6,8 +6,9 @@ from datetime import timedelta
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.operator_results import AutopilotConfiguration, AutopilotServer, AutopilotState

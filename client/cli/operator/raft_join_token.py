@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.formats import table
 
 _TOKENS, _NODES = "sys/join-token", "sys/join-node"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.server import run_node
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError
 

@@ -7,7 +7,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, hidden, pass_app, yes_option
+from holdfast.client.cli.app import App, hidden, pass_app
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.text import input_joined, input_line
 from holdfast.client.cli.operation_token_option import (
     operation_token_parameter,

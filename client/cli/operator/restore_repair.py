@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.output.formats import Format, table
 from holdfast.proto.errors import FailedPrecondition
 

@@ -6,8 +6,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.operator.keys import status_option
 from holdfast.client.cli.output.formats import table, timestamp
 from holdfast.client.durations import parse_duration

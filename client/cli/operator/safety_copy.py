@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.formats import table
 
 _PATH = "sys/storage/raft/safety-copies"

@@ -6,8 +6,10 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.flags import ignored_yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.output.errors import EXIT_REMOTE
 from holdfast.client.cli.output.formats import pairs, table, timestamp

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.operator.restore_repair import repair
 from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
 from holdfast.client.cli.output.errors import Declined

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.local_errors import LocalError
 from holdfast.client.snapshot_files import read_unseal_keys
 

@@ -8,7 +8,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.flags import yes_option
+from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.errors import EXIT_REMOTE
 from holdfast.client.cli.output.formats import table
 from holdfast.client.replication import DR

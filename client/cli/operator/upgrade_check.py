@@ -11,8 +11,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.server import find_holdfastd
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.output.formats import plain
 from holdfast.client.local_errors import LocalError
 from holdfast.client.upgrade.report import Report, check_upgrade

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import format_of
 from holdfast.client.cli.data_files.folder_document import Entry, format_document
+from holdfast.client.cli.flags import mount_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import Report, Result, Status, attempting
 from holdfast.client.cli.kv.output_file import create_output

@@ -13,9 +13,11 @@ from typing import Any, BinaryIO
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app, yes_option
+from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files.folder_document import Entry, read_document, sort_keys
+from holdfast.client.cli.flags import mount_option, yes_option
+from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting
 from holdfast.client.cli.kv.folders.retention import Retention

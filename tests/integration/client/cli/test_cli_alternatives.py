@@ -10,7 +10,7 @@ import pytest
 from support.processes.command import run_cli
 from support.servers.vault_server import vault_command
 
-from holdfast.client.cli.app import Group
+from holdfast.client.cli.groups import Group
 from holdfast.client.cli.input.alternatives import ALTERNATIVES, find_alternative
 from holdfast.client.cli.main import cli
 

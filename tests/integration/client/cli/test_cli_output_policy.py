@@ -14,7 +14,7 @@ from support.processes.command import CommandResult, Holdfast
 from support.processes.running import Running, read_files, running_cluster
 
 from holdfast.client import Client
-from holdfast.client.cli.app import Group
+from holdfast.client.cli.groups import Group
 from holdfast.client.cli.main import cli
 from holdfast.client.cli.requests.api_requests import request_of
 
