@@ -68,7 +68,7 @@ fmt: dev ## format the code
 	@$(BIN)/ruff format --quiet .
 	@$(BIN)/ruff check --fix --quiet .
 
-durations: dev ## record the cost of new test files in tests/tiers/durations.tsv (FILES=… measures others again)
+durations: dev ## measure the test files that tests/tiers/durations.tsv lacks, or those in FILES=…
 	@PYTHONPATH=tests $(BIN)/python -P -m tiers.record $(FILES)
 
 reference: dev ## regenerate the reference of HTTP paths, commands, node.yaml, metrics and error codes in docs/reference/

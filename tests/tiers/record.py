@@ -2,7 +2,7 @@
 
     python -m tiers.record [FILE...]
 
-It runs the named files and those that the table lacks, and removes the rows of files that no longer exist.
+It runs the named files, or else those that the table lacks, and removes the rows of files that no longer exist.
 """
 
 import subprocess
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tiers.durations import BUDGET_CPU_S, RECORDED, read_durations, write_durations
+from tiers.durations import BUDGET_CPU_S, RECORDED, estimate_cpu_s, read_durations, write_durations
 from tiers.suites import ROOT, find_test_files
 
 
@@ -23,7 +23,7 @@ def record(named: Sequence[str], root: Path = ROOT, table: Path = RECORDED) -> i
     if unknown := sorted(set(named) - existing):
         print(f"{unknown[0]} is not a test file of CI. Name whole files, relative to the checkout.")
         return 2
-    if files := sorted({*named, *(existing - durations.keys())}):
+    if files := sorted(named or existing - durations.keys()):
         with tempfile.TemporaryDirectory() as directory:
             measured = Path(directory, "durations.tsv")
             options = ["-q", "--no-skips", "-m", "not exhaustive", f"--record-durations={measured}"]
@@ -33,7 +33,7 @@ def record(named: Sequence[str], root: Path = ROOT, table: Path = RECORDED) -> i
                 return status
             durations |= read_durations(measured)
     write_durations(table, durations)
-    total_s = sum(duration.cpu_s for duration in durations.values())
+    total_s = estimate_cpu_s(existing, durations)
     print(f"Recorded {len(files)} files. CI's tests cost {total_s:.0f} s of CPU time; the budget is {BUDGET_CPU_S} s.")
     return 0
 

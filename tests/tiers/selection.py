@@ -18,14 +18,31 @@ SHORT_BUDGET_CPU_S = 450
 SHORT_WALL_S_MAX = 8
 """A file that takes longer occupies a worker, even if it only waits."""
 
+MAIN_TESTS = {
+    "audit_devices": "tests/unit/audit_devices/test_audit_file.py",
+    "auth": "tests/unit/auth/approle/test_roles.py",
+    "benchmarks": "tests/unit/benchmarks/test_benchmarks_measure.py",
+    "chaos": "tests/unit/chaos/test_chaos_checkers.py",
+    "client": "tests/unit/client/cli/test_client_cli.py",
+    "cluster": "tests/unit/cluster/raft/test_raft_node.py",
+    "common": "tests/unit/common/test_http.py",
+    "core": "tests/unit/core/pipeline/test_core_request_path.py",
+    "engines": "tests/unit/engines/kv/test_engines_kv.py",
+    "gateways": "tests/unit/gateways/vault/test_vault_routes.py",
+    "proto": "tests/unit/project/test_project_rules.py",
+    "server": "tests/unit/server/test_server_main.py",
+    "storage": "tests/unit/storage/test_storage_transaction.py",
+}
+"""For each package, the file that tests its main job. The cheapest files often test only a detail."""
+
 REQUIRED = (
+    *MAIN_TESTS.values(),
     "tests/integration/cluster/raft/test_node_kill_under_load.py",
     "tests/integration/cluster/replication/test_replication.py",
     (
         "tests/integration/cluster/seal/test_seal_on_quorum_loss.py"
         "::test_isolated_leader_seals_and_full_partition_seals_every_node"
     ),
-    "tests/unit/project/test_project_rules.py",  # the tests of proto/
 )
 """The files and functions that are in the short tier at any cost. The budget is charged for whole files.
 

@@ -1,4 +1,4 @@
-"""The recorded durations are complete and within their budgets, and `make test` covers what it promises."""
+"""The tests are within their budgets, and `make test` covers what it promises."""
 
 import subprocess
 import sys
@@ -6,16 +6,17 @@ from pathlib import Path
 
 import pytest
 from support.checkout import tracked
-from tiers.durations import BUDGET_CPU_S, RECORDED, read_durations
+from tiers.durations import BUDGET_CPU_S, RECORDED, estimate_cpu_s, read_durations
 from tiers.quick import select_tests
-from tiers.selection import SHORT_BUDGET_CPU_S, compute_short_cpu_s, select_short_files
+from tiers.selection import MAIN_TESTS, SHORT_BUDGET_CPU_S, compute_short_cpu_s, select_short_files
 from tiers.suites import ROOT, find_test_files
 
 DURATIONS = read_durations(RECORDED)
 
 
-def test_every_test_file_has_a_recorded_duration() -> None:
-    assert not find_test_files() - DURATIONS.keys(), "run `make durations`"
+@pytest.mark.exhaustive
+def test_every_test_file_has_a_recorded_duration_at_a_release() -> None:
+    assert not find_test_files() - DURATIONS.keys(), "copy test-reports/durations.tsv from a run of CI to tests/tiers"
 
 
 def test_every_recorded_file_exists() -> None:
@@ -24,8 +25,8 @@ def test_every_recorded_file_exists() -> None:
     )
 
 
-def test_recorded_cpu_time_is_within_the_budget_of_ci() -> None:
-    total_s = sum(duration.cpu_s for duration in DURATIONS.values())
+def test_cpu_time_is_within_the_budget_of_ci() -> None:
+    total_s = estimate_cpu_s(find_test_files(), DURATIONS)
     assert total_s <= BUDGET_CPU_S, "make a test cheaper, or mark it `exhaustive`; then run `make durations FILES=…`"
 
 
@@ -50,6 +51,13 @@ def test_short_tier_tests_every_package(short_tests: set[str]) -> None:
     assert not [package for package in packages if files.isdisjoint(select_tests(package))]
     directories = {Path(file).parent for file in find_test_files() if file.startswith("tests/unit/")}
     assert not directories - {Path(file).parent for file in files}
+
+
+@pytest.mark.slow
+def test_short_tier_has_the_main_test_of_every_package(short_tests: set[str]) -> None:
+    packages = {link.name for link in (ROOT / "src/holdfast").iterdir() if link.is_symlink()}
+    assert MAIN_TESTS.keys() == packages, "name the package's main test in tests/tiers/selection.py"
+    assert set(MAIN_TESTS.values()) <= {test.partition("::")[0] for test in short_tests}
 
 
 @pytest.mark.slow
