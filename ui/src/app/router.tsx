@@ -48,6 +48,11 @@ export function currentNamespace(): string {
   return (parseProviderPage(BASE + path)?.namespace ?? query.get("namespace") ?? "").replace(/^\/+|\/+$/g, "");
 }
 
+/** Return the selected namespace for use in a sentence. */
+export function describeNamespace(): string {
+  return currentNamespace() ? `the namespace ${currentNamespace()}` : "the root namespace";
+}
+
 export function encodePath(path: string): string {
   return path.split("/").map(encodeURIComponent).join("/");
 }

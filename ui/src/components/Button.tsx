@@ -23,6 +23,8 @@ interface ButtonProps extends Appearance {
   disabled?: boolean;
   busy?: boolean;
   pressed?: boolean;
+  /** Whether it gets the focus when its dialog opens. */
+  autoFocus?: boolean;
 }
 
 function classOf({ variant = "default", small, children }: Appearance): string {
@@ -34,6 +36,8 @@ export function Button(props: ButtonProps) {
   const busy = props.busy || running;
   const click = async (event: MouseEvent) => {
     if (busy) return event.preventDefault(); // disabling the button would drop the keyboard focus
+    // The first click of a double click can open a confirmation under the pointer.
+    if (props.type === "submit" && event.detail > 1) return event.preventDefault();
     try {
       const result = props.onClick?.();
       if (result instanceof Promise) {
@@ -51,6 +55,7 @@ export function Button(props: ButtonProps) {
       type={props.type ?? "button"}
       class={classOf(props)}
       disabled={props.disabled}
+      autofocus={props.autoFocus}
       aria-busy={busy}
       aria-pressed={props.pressed}
       aria-label={props.label}

@@ -44,6 +44,7 @@ interface ConfirmProps extends DialogProps {
   typed?: string;
 }
 
+/** The focus starts on Cancel or on the text to type, so that a repeated Enter does not confirm. */
 export function ConfirmDialog({ confirmLabel, onConfirm, danger, typed, children, ...dialog }: ConfirmProps) {
   const [text, setText] = useState("");
   const submit = async () => {
@@ -55,7 +56,11 @@ export function ConfirmDialog({ confirmLabel, onConfirm, danger, typed, children
       <Form
         onSubmit={submit}
         submitLabel={confirmLabel}
-        onCancel={dialog.onClose}
+        actions={
+          <Button autoFocus={!typed} onClick={dialog.onClose}>
+            Cancel
+          </Button>
+        }
         danger={danger}
         disabled={!!typed && text !== typed}
       >

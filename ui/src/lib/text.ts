@@ -1,10 +1,22 @@
-/** Split text at commas and line breaks into trimmed, non-empty items. */
-export function splitList(text: string): string[] {
+/** Split text into trimmed, non-empty items, by default at commas and line breaks. */
+export function splitList(text: string, separator = /[,\n]/): string[] {
   return text
-    .split(/[,\n]/)
+    .split(separator)
     .map((item) => item.trim())
     .filter(Boolean);
 }
+
+/**
+ * Return the list to send for a control's text. Only an empty control clears a list, which may allow everything.
+ * One with nothing but spaces or separators sends a blank entry, which the server judges.
+ */
+export function readList(text: string, separator?: RegExp): string[] {
+  const items = splitList(text, separator);
+  return text && !items.length ? [""] : items;
+}
+
+/** Like `readList`, for items that may contain commas. */
+export const readLines = (text: string): string[] => readList(text, /\n/);
 
 /** Return whether any of the texts contains the filter, ignoring case. */
 export function matchesFilter(filter: string, ...texts: string[]): boolean {

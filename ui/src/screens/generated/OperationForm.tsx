@@ -4,7 +4,7 @@ import { api, FileBody, request } from "../../api/client";
 import { useUnsavedWarning } from "../../app/router";
 import { Button, CodeBlock, ConfirmDialog, Form } from "../../components";
 import { download } from "../../lib/download";
-import { displayJson, isJsonObject, type JsonObject } from "../../lib/json";
+import { displayJson, isJsonObject, type Json, type JsonObject } from "../../lib/json";
 import { newKeys } from "../entry/Initialize";
 import { Control, Fields } from "./Fields";
 import { checkNames, type Endpoint, type Field, fillPath, type Operation } from "./model";
@@ -34,14 +34,17 @@ function keepUnsealKeys(body: JsonObject): void {
   newKeys.set({ keys: data.keys_base64.map(String), verification_nonce: String(data.verification_nonce ?? "") });
 }
 
+function toQueryValue(value: Json): string {
+  if (!Array.isArray(value)) return displayJson(value);
+  return value.length ? value.join(",") || "," : ""; // a blank entry must not read as an empty list
+}
+
 async function run(path: string, { verb, needsToken }: Operation, values: JsonObject): Promise<Outcome> {
   if (verb === "write" || verb === "patch") {
     const onResponse = path.startsWith("sys/") ? keepUnsealKeys : undefined;
     return { response: await request<Saved>(METHODS[verb], path, { body: values, onResponse }) };
   }
-  const query = Object.fromEntries(
-    Object.entries(values).map(([name, value]) => [name, Array.isArray(value) ? value.join(",") : displayJson(value)]),
-  );
+  const query = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toQueryValue(value)]));
   if (verb === "list") return { response: { data: await api.list(path, { query }) } };
   const response = await request<Saved | FileBody>(METHODS[verb], path, { query, acceptsFile: true });
   if (!(response instanceof FileBody)) return { response };

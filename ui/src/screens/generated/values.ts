@@ -1,6 +1,6 @@
 /** Converts between API values and the text of form controls, and builds request bodies from edits. */
 import { displayJson, isJsonObject, type Json, type JsonObject, parseJson, stringifyJson } from "../../lib/json";
-import { splitList } from "../../lib/text";
+import { readLines, readList } from "../../lib/text";
 import type { Field, Format } from "./model";
 
 export type Kind = "text" | "choice" | "boolean" | "integer" | "blocks" | "json" | Exclude<Format, "sql">;
@@ -14,7 +14,8 @@ const DURATION_UNITS: [string, number][] = [
   ["m", 60],
 ];
 
-const isLine = (item: Json) => typeof item === "number" || (typeof item === "string" && !/[\r\n]|^\s|\s$/.test(item));
+const isLine = (item: Json) =>
+  typeof item === "number" || (typeof item === "string" && !/[\r\n]|^\s|\s$|^$/.test(item));
 
 /** Return the items in the text of a "blocks" control, which is a JSON array. */
 export const blocksOf = (text: string): string[] => JSON.parse(text || "[]");
@@ -64,21 +65,23 @@ export function toText(kind: Kind, value: Json | undefined): string {
   return Array.isArray(value) ? value.join("\n") : displayJson(value);
 }
 
+/** Return the items of a "blocks" control. As in `readList`, only empty text areas clear the list. */
+function readBlocks(text: string): string[] {
+  const typed = blocksOf(text).filter(Boolean);
+  const items = typed.filter((item) => item.trim());
+  return typed.length && !items.length ? [""] : items;
+}
+
 function fromText({ label, schema }: Field, kind: Kind, text: string): Json {
   if (kind === "boolean") return text === "true";
-  if (kind === "names") return splitList(text);
-  if (kind === "blocks") return blocksOf(text).filter((item) => item.trim());
+  if (kind === "names") return readList(text);
+  if (kind === "blocks") return readBlocks(text);
   if (kind === "time") return text && `${toUtc(`${text}Z`)}Z`;
   if (kind === "unix-time") return text && Date.parse(`${text}Z`) / 1000;
-  if (kind === "lines") {
-    return text
-      .split("\n")
-      .map((line) => line.trim())
-      .filter(Boolean);
-  }
+  if (kind === "lines") return readLines(text);
   if (kind === "text" || kind === "multiline" || kind === "choice") return text;
-  if (kind === "duration") return text.trim();
-  if (!text.trim()) return kind === "integer" ? "" : [schema.type].flat().includes("object") ? {} : [];
+  if (kind === "duration") return text.trim() || text;
+  if (!text) return kind === "integer" ? "" : [schema.type].flat().includes("object") ? {} : [];
   try {
     return parseJson(text);
   } catch {

@@ -1,6 +1,6 @@
 /** The three views of a plan, and what prevents applying it. */
 import { useState } from "preact/hooks";
-import { currentNamespace } from "../../app/router";
+import { currentNamespace, describeNamespace } from "../../app/router";
 import { Alert, Badge, Card, CodeBlock, Details, Segmented, type Tone } from "../../components";
 import { pendingSteps, type Review, type Status } from "./execution";
 import { describe, entriesOf, type Outputs, type Step, secretsOf } from "./plan";
@@ -66,7 +66,7 @@ function Code({ review, view }: { review: Review; view: "CLI" | "Terraform" }) {
 
 export function Preview({ review, statuses }: { review: Review; statuses: Review["statuses"] }) {
   const [view, setView] = useState<(typeof VIEWS)[number]>("Steps");
-  const namespace = currentNamespace() ? `the namespace ${currentNamespace()}` : "the root namespace";
+  const namespace = describeNamespace();
   return (
     <Card
       title="Plan"

@@ -56,7 +56,9 @@ function normalize(input: Input, entered: Partial<Values>): string {
 
 export function problemOf(input: Input, entered: Partial<Values>): string | undefined {
   const text = normalize(input, entered);
-  if (!text) return input.optional || input.hidden ? undefined : "This is required.";
+  if (input.hidden) return undefined;
+  if (input.optional && /^\s+$/.test(textOf(input, entered))) return "Enter a value, or remove the spaces.";
+  if (!text) return input.optional ? undefined : "This is required.";
   if (input.kind === "secret") return undefined;
   if (input.kind === "pem") return CERTIFICATES.test(text) ? undefined : "Paste only certificates, in PEM format.";
   if (input.options) return input.options.some(({ value }) => value === text) ? undefined : "Select an option.";

@@ -63,8 +63,9 @@ export function Leases() {
         .join(""),
     },
   }));
+  const revocationPath = `sys/leases/revoke-prefix/${prefix.replace(/\/$/, "")}`; // strict_requests rejects the slash
   const revokeAll = async () => {
-    announceSaved(`Revoked the leases under ${prefix}`, await save(`sys/leases/revoke-prefix/${prefix}`, {}));
+    announceSaved(`Revoked the leases under ${prefix}`, await save(revocationPath, {}));
     pages.reload();
   };
   const actions = prefix && !!pages.data?.[0]?.length && (

@@ -4,7 +4,7 @@ import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { currentNamespace, useUnsavedWarning } from "../../app/router";
 import { Alert, Async, Card, Empty, Form, TextArea, toast } from "../../components";
-import { splitList } from "../../lib/text";
+import { readList } from "../../lib/text";
 import { DESTINATIONS } from "./subscriptions";
 
 interface Allowed {
@@ -34,7 +34,7 @@ function Lists({ stored, onSaved }: { stored: Allowed; onSaved: () => void }) {
   const [hosts, setHosts] = useState(stored.allowed_hosts.join("\n"));
   const [networks, setNetworks] = useState(stored.allowed_networks.join("\n"));
   const mayWrite = useAllows(DESTINATIONS)([["update"], ["sudo"]]);
-  const ifChanged = (text: string, before: string[]) => (text === before.join("\n") ? undefined : splitList(text));
+  const ifChanged = (text: string, before: string[]) => (text === before.join("\n") ? undefined : readList(text));
   const changes = {
     allowed_hosts: ifChanged(hosts, stored.allowed_hosts),
     allowed_networks: ifChanged(networks, stored.allowed_networks),

@@ -2,10 +2,9 @@ import { useState } from "preact/hooks";
 import { request } from "../../api/client";
 import { confirmLeaving, useUnsavedWarning } from "../../app/router";
 import { Card, Form, Select, TextArea, TextField } from "../../components";
+import { readLines } from "../../lib/text";
 import { announceSaved, requireAbsent, type Saved } from "../generated/ObjectForm";
 import { FORMATS, open, pathOf, type Subscription } from "./subscriptions";
-
-const linesOf = (text: string): string[] => text.split("\n").flatMap((line) => line.trim() || []);
 
 interface FormProps {
   /** The subscription to edit. Without it, the form creates one. */
@@ -40,8 +39,8 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
     const body = {
       url: values.url.trim() || undefined,
       format: changed("format") ? values.format : undefined,
-      types: changed("types") ? linesOf(values.types) : undefined,
-      paths: changed("paths") ? linesOf(values.paths) : undefined,
+      types: changed("types") ? readLines(values.types) : undefined,
+      paths: changed("paths") ? readLines(values.paths) : undefined,
       ca_cert: changed("ca_cert") ? values.ca_cert : undefined,
     };
     const response = await request<Saved>("POST", path, { body });

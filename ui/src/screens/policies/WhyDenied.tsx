@@ -5,7 +5,7 @@ import { useQuery } from "../../api/query";
 import { setQuery, useLocation } from "../../app/router";
 import { Alert, Async, Card, Details, Form, PolicyLinks, Select, TextArea, TextField } from "../../components";
 import { parseJson } from "../../lib/json";
-import { capitalize, splitList } from "../../lib/text";
+import { capitalize, readList } from "../../lib/text";
 import { OPERATIONS, PoliciesFrame, type Rule, type RuleSource, RuleSources, RuleTable } from "./PolicyList";
 
 interface Explanation {
@@ -34,7 +34,7 @@ export function WhyDenied() {
   const readForm = () => ({
     path: path.trim(),
     operation,
-    policies: splitList(policies),
+    policies: readList(policies),
     accessor: accessor.trim(),
     remote_address: address.trim(),
     parameters: parameters.trim() ? parseJson(parameters) : undefined,
