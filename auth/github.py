@@ -31,6 +31,7 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Login,
     PathSpec,
@@ -76,7 +77,7 @@ class _Joined(Policies):
 
 
 _VALUE: Mapping[str, Field] = {
-    "value": _Joined("Policies to attach to tokens.", label="Policies", null_value=NullMap())
+    "value": _Joined("Policies to attach to tokens.", label="Policies", null_value=NullMap(), if_empty=IfEmpty.NOTHING)
 }
 
 _CONFIG: Mapping[str, Field] = {

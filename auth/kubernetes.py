@@ -31,6 +31,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Login,
     PathSpec,
     Redacted,
@@ -112,6 +113,7 @@ class Config(Redacted, frozen=True, kw_only=True):
         Texts(
             "PEM-encoded public keys or certificates. If set, one of them must have signed the token.",
             value_format=Format.MULTILINE,
+            if_empty=IfEmpty.EVERYTHING,
         ),
         Stored(level=FeatureLevel.V0_3),
     ] = ()
@@ -126,10 +128,16 @@ class Role(AnyRole, frozen=True, kw_only=True):
     """A role of the `kubernetes` auth method: the service accounts that may log in."""
 
     bound_service_account_names: Annotated[
-        tuple[str, ...], Constraints("Service account names that can log in; * matches any characters.", required=True)
+        tuple[str, ...],
+        Constraints(
+            "Service account names that can log in; * matches any characters.", required=True, if_empty=IfEmpty.NOTHING
+        ),
     ] = ()
     bound_service_account_namespaces: Annotated[
-        tuple[str, ...], Constraints("Namespaces whose service accounts can log in; * matches any characters.")
+        tuple[str, ...],
+        Constraints(
+            "Namespaces whose service accounts can log in; * matches any characters.", if_empty=IfEmpty.NOTHING
+        ),
     ] = ()
     bound_service_account_namespace_selector: Annotated[
         str,

@@ -31,6 +31,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Login,
     Operation,
@@ -109,7 +110,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     server: Server
     unregistered: Annotated[
         tuple[str, ...],
-        Policies("Policies for users who have no entry in users/.", as_written=True),
+        Policies("Policies for users who have no entry in users/.", as_written=True, if_empty=IfEmpty.NOTHING),
         Stored(parameter="unregistered_user_policies"),
     ] = ()
     reauthenticate_on_renewal: Annotated[

@@ -14,7 +14,16 @@ import msgspec
 
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, records
+from holdfast.core.plugin import (
+    HandlerContext,
+    IfEmpty,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    records,
+)
 from holdfast.core.plugin.fields import Boolean, Texts
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -232,7 +241,11 @@ _UI_HEADER = PathSpec(
             "Set a custom header.",
             {
                 "values": _HeaderValues(
-                    "Values of the header.", count_max=16, distinct=False, value_format=Format.LINES
+                    "Values of the header.",
+                    count_max=16,
+                    distinct=False,
+                    value_format=Format.LINES,
+                    if_empty=IfEmpty.NOTHING,
                 ),
                 "multivalue": Boolean("Applies only to reads.", label="Multiple values"),
             },
@@ -252,8 +265,12 @@ _CORS = PathSpec(
             _enable_cors,
             "Enable CORS, or replace its settings.",
             {
-                "allowed_origins": Texts('Origins whose pages may call the API, or "*" for all.', count_max=256),
-                "allowed_headers": Texts("Request headers to allow besides the standard ones.", count_max=64),
+                "allowed_origins": Texts(
+                    'Origins whose pages may call the API, or "*" for all.', count_max=256, if_empty=IfEmpty.NOTHING
+                ),
+                "allowed_headers": Texts(
+                    "Request headers to allow besides the standard ones.", count_max=64, if_empty=IfEmpty.NOTHING
+                ),
                 "enable": Boolean("Has no effect, as in Vault: writing the settings enables CORS."),
             },
         ),

@@ -227,6 +227,8 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
         raise InvalidArgument(
             f"send exactly one value for {name}: use either that parameter or its alias, if it has one", field=name
         )
+    if name == "secret_id_bound_cidrs" and not any(ctx.data.values()):
+        raise InvalidArgument(f"{name} is empty: list the networks, or delete this path to remove them", field=name)
     role = _apply_updates(role, ctx.data)
     ROLES.put(view, role_name(ctx), role)
     return Response(warnings=tuple(map(str, role.params.risks())))

@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
     HandlerContext,
+    IfEmpty,
     Integer,
     PathSpec,
     Redacted,
@@ -79,7 +80,9 @@ class Client(Redacted, frozen=True, kw_only=True):
         str, Text("Value that clients must sign in the X-Vault-AWS-IAM-Server-ID header.")
     ] = ""
     allowed_sts_header_values: Annotated[
-        tuple[str, ...], _HeaderNames("Additional headers that are allowed in signed STS requests."), NULL_UNTIL_WRITTEN
+        tuple[str, ...],
+        _HeaderNames("Additional headers that are allowed in signed STS requests.", if_empty=IfEmpty.NOTHING),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     access_key: Annotated[
         str,
@@ -145,6 +148,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
             "Fields to copy to the entity alias metadata in IAM logins, for use in policy templates.",
             choices=("default", *_KEPT, "canonical_arn", "client_arn", "client_user_id", *_INFERRED),
             usual=_KEPT,
+            if_empty=IfEmpty.NOTHING,
         ),
     ] = _KEPT
     ec2_metadata: Annotated[
@@ -153,6 +157,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
             "Fields to copy to the entity alias metadata in EC2 logins, for use in policy templates.",
             choices=("default", *_KEPT, "ami_id", "instance_id", "region"),
             usual=_KEPT,
+            if_empty=IfEmpty.NOTHING,
         ),
     ] = _KEPT
 

@@ -37,6 +37,7 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
+    IfEmpty,
     Json,
     Login,
     Operation,
@@ -84,7 +85,7 @@ _LOGIN: Mapping[str, Field] = {
 
 _GENERATED: Mapping[str, Field] = {
     "role_id": Text("ID of the role, which is the default entity alias.", required=True),
-    "bound_ids": Texts("Unique IDs of the principals in bound_iam_principal_arn."),
+    "bound_ids": Texts("Unique IDs of the principals in bound_iam_principal_arn.", if_empty=IfEmpty.NOTHING),
     "tag_key": Text("Key that signs the role's tags.", required=True, secret=True),
 }
 """The fields of a role that `_finish` generates, and that an import supplies."""

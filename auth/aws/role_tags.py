@@ -25,6 +25,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -47,7 +48,9 @@ DENIED_MAX = 1000
 
 MEMBERS: Mapping[str, Field] = {
     "instance_id": Text("ID of the only instance that can use the tag."),
-    "policies": Policies("Subset of the role's policies to grant. Defaults to all of them.", default=None),
+    "policies": Policies(
+        "Subset of the role's policies to grant. Defaults to all of them.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "max_ttl": Duration("Maximum TTL of tokens that are issued with the tag.", default=0),
     "allow_instance_migration": Boolean(
         "Allow a restarted instance to log in without its nonce. The role must allow this too.", default=False

@@ -19,7 +19,7 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
@@ -80,7 +80,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     ] = ()
     allowed_metadata_extensions: Annotated[
         tuple[str, ...],
-        Texts("OIDs of the extensions to copy into token metadata.", distinct=False),
+        Texts("OIDs of the extensions to copy into token metadata.", distinct=False, if_empty=IfEmpty.NOTHING),
         NULL_UNTIL_WRITTEN,
     ] = ()
     display_name: Annotated[
@@ -93,6 +93,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
             "URLs of the OCSP servers, which are tried in order. Defaults to those in the certificates.",
             count_max=SERVERS_MAX,
             distinct=False,
+            if_empty=IfEmpty.NOTHING,
         ),
         NULL_UNTIL_WRITTEN,
     ] = ()

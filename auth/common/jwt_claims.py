@@ -13,7 +13,7 @@ from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common import insecure
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Object, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Object, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.presentation import Format
@@ -67,11 +67,18 @@ class Role(AnyRole, frozen=True, kw_only=True):
     ] = "client"
     allowed_redirect_uris: Annotated[
         tuple[str, ...],
-        Texts("Allowed values of redirect_uri in OIDC logins.", distinct=False, value_format=Format.LINES),
+        Texts(
+            "Allowed values of redirect_uri in OIDC logins.",
+            distinct=False,
+            value_format=Format.LINES,
+            if_empty=IfEmpty.NOTHING,
+        ),
         NULL_UNTIL_WRITTEN,
     ] = ()
     oidc_scopes: Annotated[
-        tuple[str, ...], Texts("OIDC scopes to request in addition to openid.", distinct=False), NULL_UNTIL_WRITTEN
+        tuple[str, ...],
+        Texts("OIDC scopes to request in addition to openid.", distinct=False, if_empty=IfEmpty.NOTHING),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     user_claim: Annotated[str, Text("Claim that identifies the user and becomes the entity alias.")] = ""
     bound_audiences: Annotated[

@@ -27,7 +27,7 @@ from holdfast.common.insecure import url_risks
 from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
-from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView, Text, Texts
+from holdfast.core.plugin import Boolean, HandlerContext, IfEmpty, Redacted, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
@@ -59,7 +59,11 @@ class Config(Redacted, frozen=True, kw_only=True):
     ] = ""
     public_keys: Annotated[
         tuple[str, ...],
-        Texts("PEM-encoded public keys that verify JWTs. Set exactly one key source.", value_format=Format.MULTILINE),
+        Texts(
+            "PEM-encoded public keys that verify JWTs. Set exactly one key source.",
+            value_format=Format.MULTILINE,
+            if_empty=IfEmpty.NOTHING,
+        ),
         Stored(parameter="jwt_validation_pubkeys"),
     ] = ()
     jwks_pairs: tuple[tuple[str, str], ...] = ()
@@ -71,7 +75,7 @@ class Config(Redacted, frozen=True, kw_only=True):
     bound_issuer: Annotated[str, Text("Required value of the iss claim.")] = ""
     algorithms: Annotated[
         tuple[str, ...],
-        Texts("Allowed signing algorithms.", choices=claims.ALGORITHMS),
+        Texts("Allowed signing algorithms.", choices=claims.ALGORITHMS, if_empty=IfEmpty.EVERYTHING),
         Stored(parameter="jwt_supported_algs"),
     ] = ()
     default_role: Annotated[str, Text("Role to use if a login names none.", refers_to=LOGIN_ROLE)] = ""
@@ -85,7 +89,9 @@ class Config(Redacted, frozen=True, kw_only=True):
     oidc_response_types: Annotated[
         tuple[str, ...],
         Texts(
-            "What the provider returns: code (the default), or id_token with form_post.", choices=("code", "id_token")
+            "What the provider returns: code (the default), or id_token with form_post.",
+            choices=("code", "id_token"),
+            if_empty=IfEmpty.NOTHING,
         ),
     ] = ()
     provider_config: Annotated[
@@ -93,7 +99,8 @@ class Config(Redacted, frozen=True, kw_only=True):
     ] = ""
     namespace_in_state: Annotated[bool, Boolean(no_effect("the callback's path or header names the namespace"))] = True
     unsupported_critical_cert_extensions: Annotated[
-        tuple[str, ...], Texts(no_effect("a certificate with an unknown critical extension is rejected"))
+        tuple[str, ...],
+        Texts(no_effect("a certificate with an unknown critical extension is rejected"), if_empty=IfEmpty.NOTHING),
     ] = ()
     state_key: bytes = b""
     """Encrypts the OIDC `state` parameter."""

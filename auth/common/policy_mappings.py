@@ -15,7 +15,7 @@ import msgspec
 from holdfast.auth.common import observations
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
+from holdfast.core.plugin import Field, HandlerContext, IfEmpty, StorageView, Texts
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
@@ -25,8 +25,11 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import InvalidArgument
 
-POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.")}
-WITH_GROUPS: Mapping[str, Field] = {**POLICIES, "groups": Texts("Additional groups that the user belongs to.")}
+POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.", if_empty=IfEmpty.NOTHING)}
+WITH_GROUPS: Mapping[str, Field] = {
+    **POLICIES,
+    "groups": Texts("Additional groups that the user belongs to.", if_empty=IfEmpty.NOTHING),
+}
 
 NAME = {"name": "Username (case-insensitive)."}
 

@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Login,
     Operation,
     OperationSpec,
@@ -39,7 +40,7 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 _OLDER = {f"token_{name}": name for name in ("policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs")}
 """Deprecated parameter names, which most Vault guides still use."""
 
-_NORMALIZED_POLICIES = Policies(TOKEN_FIELDS["token_policies"].help, default=None)
+_NORMALIZED_POLICIES = Policies(TOKEN_FIELDS["token_policies"].help, default=None, if_empty=IfEmpty.NOTHING)
 """Vault sorts and lowercases the policies only if they are written under the deprecated name."""
 
 
@@ -58,11 +59,12 @@ T = TypeVar("T", bound="AnyRole")
 class Constraints(Texts):
     """The accepted values of a constraint, as written.
 
-    An empty string in a list is kept, as in Vault: without it, `[""]` would lift the constraint instead of matching
-    nothing.
+    A blank entry is kept, as in Vault, and matches nothing.
     """
 
     distinct: bool = False
+    if_empty: IfEmpty | None = IfEmpty.EVERYTHING
+    keeps_blank: bool = True
 
     def read(self, value: Any, name: str) -> Any:
         items = super().read(value, name)

@@ -17,7 +17,7 @@ from holdfast.auth.common.settings import Settings
 from holdfast.auth.gcp.instances import CLOUD_SCOPE, COMPUTE_SCOPE, Credentials, access_token, read_credentials
 from holdfast.common.insecure import url_risks
 from holdfast.core.outbound.shared_fetch import SharedFetch
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Object, StorageView, Text
+from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, IfEmpty, Object, StorageView, Text
 from holdfast.core.plugin.declared import Stored, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Defaulted, JsonText
 from holdfast.core.plugin.helpers.credentials import node_identity
@@ -50,7 +50,10 @@ _GCE_METADATA = (
 
 def _alias_fields(kind: str, usual: tuple[str, ...]) -> Field:
     return AliasFields(
-        f"Fields to copy to the entity alias metadata in {kind} logins.", choices=("default", *usual), usual=usual
+        f"Fields to copy to the entity alias metadata in {kind} logins.",
+        choices=("default", *usual),
+        usual=usual,
+        if_empty=IfEmpty.NOTHING,
     )
 
 

@@ -38,6 +38,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Login,
     Operation,
     OperationSpec,
@@ -125,7 +126,9 @@ class Role(AnyRole, frozen=True, kw_only=True):
     bound_instance_groups: Annotated[
         tuple[str, ...], Constraints("Instance groups. The instance must be in at least one of them.")
     ] = ()
-    bound_labels: Annotated[tuple[str, ...], Texts("Labels, as KEY:VALUE. The instance must have all of them.")] = ()
+    bound_labels: Annotated[
+        tuple[str, ...], Texts("Labels, as KEY:VALUE. The instance must have all of them.", if_empty=IfEmpty.EVERYTHING)
+    ] = ()
     add_group_aliases: Annotated[
         bool,
         Boolean("Use project-ID, folder-ID and organization-ID as aliases of external identity groups."),
@@ -489,8 +492,8 @@ class _Roles(Roles[Role]):
                         edit,
                         f"Edit the {what}.",
                         {
-                            "add": Texts(add, instead_of=_EDITED_LISTS[name]),
-                            "remove": Texts(drop, instead_of=_EDITED_LISTS[name]),
+                            "add": Texts(add, instead_of=_EDITED_LISTS[name], if_empty=IfEmpty.NOTHING),
+                            "remove": Texts(drop, instead_of=_EDITED_LISTS[name], if_empty=IfEmpty.NOTHING),
                         },
                     )
                 },

@@ -17,7 +17,7 @@ from holdfast.auth.common.jwt_claims import Role, check_bindings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
-from holdfast.core.plugin import FeatureLevel, HandlerContext, Login, StorageView, Texts, TokenType
+from holdfast.core.plugin import FeatureLevel, HandlerContext, IfEmpty, Login, StorageView, Texts, TokenType
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.proto.errors import InvalidArgument
 
@@ -45,7 +45,7 @@ class BearerRoles:
         help_ = "Roles that accept bearer tokens. The first whose bound claims match applies. Empty accepts none."
         self.settings = Settings(
             BearerConfig,
-            {"roles": Texts(help_, count_max=ROLES_MAX)},
+            {"roles": Texts(help_, count_max=ROLES_MAX, if_empty=IfEmpty.NOTHING)},
             self._build_config,
             lambda config: {"roles": list(config.roles)},
             help="Configure the roles through which the Azure Key Vault API accepts tokens of managed identities.",

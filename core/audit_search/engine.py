@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     Boolean,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Operation,
     OperationSpec,
@@ -80,7 +81,7 @@ _FIELDS: Mapping[str, Field] = {
     ),
     "full": Boolean(f"Return each entry's whole log line too. The limit is then {FULL_LIMIT_MAX}.", default=False),
     "buckets": Integer("Maximum number of histogram buckets. 0 returns no histogram.", maximum=500, default=0),
-    "group_by": Texts("Fields by which to count the entries.", choices=_GROUP_BY),
+    "group_by": Texts("Fields by which to count the entries.", choices=_GROUP_BY, if_empty=IfEmpty.NOTHING),
     "group_limit": Integer("Maximum number of groups to return, largest first.", maximum=LIMIT_MAX, default=100),
 }
 

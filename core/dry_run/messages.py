@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.audit_search.messages import HASH_PREFIX
-from holdfast.core.plugin import Boolean, Duration, Field, Object, Operation, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, Field, IfEmpty, Object, Operation, Text, Texts
 from holdfast.core.plugin.presentation import ENTITY_ID, POLICY
 
 UNKNOWN = HASH_PREFIX
@@ -36,10 +36,15 @@ QUESTION: Mapping[str, Field] = {
         default=None,
         count_max=_POLICIES_MAX,
         refers_to=POLICY,
+        if_empty=IfEmpty.NOTHING,
     ),
     "entity_id": Text("Entity of the hypothetical token.", refers_to=ENTITY_ID),
     "identity_policies": Texts(
-        "Policies that replace those of that entity.", default=None, count_max=_POLICIES_MAX, refers_to=POLICY
+        "Policies that replace those of that entity.",
+        default=None,
+        count_max=_POLICIES_MAX,
+        refers_to=POLICY,
+        if_empty=IfEmpty.NOTHING,
     ),
     "token_namespace": Text(
         "Namespace of the token. The default is the request's or any ancestor.", default=None, bytes_max=_TEXT_BYTES_MAX

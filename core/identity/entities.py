@@ -20,6 +20,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -36,7 +37,9 @@ BATCH_MAX = 100
 
 _FIELDS: Mapping[str, Field] = {
     "metadata": fields.IdentityMetadata("String key-value pairs, which policy templates can use."),
-    "policies": fields.IdentityPolicies("Policies that apply to all of the entity's tokens.", default=None),
+    "policies": fields.IdentityPolicies(
+        "Policies that apply to all of the entity's tokens.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "disabled": Boolean("Disable the entity: its tokens and logins are rejected."),
 }
 _NAME: Mapping[str, Field] = {"name": fields.Name("Name of the entity. Generated if omitted.", slashes=True)}
@@ -48,18 +51,22 @@ _PERSONA: Mapping[str, Field] = {
     **dict.fromkeys(("entity_id", "mount_accessor"), Text("Has no effect: use entity-alias to create an alias.")),
 }
 _DELETE: Mapping[str, Field] = {
-    "entity_ids": fields.Ids("IDs of the entities to delete.", count_max=BATCH_MAX, refers_to=ENTITY_ID)
+    "entity_ids": fields.Ids(
+        "IDs of the entities to delete.", count_max=BATCH_MAX, refers_to=ENTITY_ID, if_empty=IfEmpty.NOTHING
+    )
 }
 _MERGE: Mapping[str, Field] = {
     "from_entity_ids": fields.Ids(
-        "IDs of the entities to merge and remove.", count_max=MERGED_MAX, refers_to=ENTITY_ID
+        "IDs of the entities to merge and remove.", count_max=MERGED_MAX, refers_to=ENTITY_ID, if_empty=IfEmpty.NOTHING
     ),
     "to_entity_id": Text("ID of the entity to merge into.", refers_to=ENTITY_ID),
     "force": Boolean(
         "Where aliases of the same mount conflict, keep the alias of the entity merged into.", default=False
     ),
     "conflicting_alias_ids_to_keep": fields.Ids(
-        "IDs of the aliases to keep where aliases of the same mount conflict.", count_max=MERGED_MAX
+        "IDs of the aliases to keep where aliases of the same mount conflict.",
+        count_max=MERGED_MAX,
+        if_empty=IfEmpty.NOTHING,
     ),
 }
 

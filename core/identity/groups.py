@@ -14,7 +14,17 @@ from holdfast.core.identity.letter_case import warn_of_other_case
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
 from holdfast.core.mounts.table import MountTable
-from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin import (
+    Field,
+    HandlerContext,
+    IfEmpty,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID, GROUP_ID
@@ -23,12 +33,22 @@ from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 _FIELDS: Mapping[str, Field] = {
     "type": Text('"internal", or "external" for a group whose membership comes from logins.', choices=tuple(GroupType)),
     "metadata": fields.IdentityMetadata("String key-value pairs, which policy templates can use."),
-    "policies": fields.IdentityPolicies("Policies that apply to all members of the group.", default=None),
+    "policies": fields.IdentityPolicies(
+        "Policies that apply to all members of the group.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "member_entity_ids": fields.Ids(
-        "IDs of the member entities.", default=None, count_max=MEMBERS_MAX, refers_to=ENTITY_ID
+        "IDs of the member entities.",
+        default=None,
+        count_max=MEMBERS_MAX,
+        refers_to=ENTITY_ID,
+        if_empty=IfEmpty.NOTHING,
     ),
     "member_group_ids": fields.Ids(
-        "IDs of the member groups.", default=None, count_max=MEMBER_GROUPS_MAX, refers_to=GROUP_ID
+        "IDs of the member groups.",
+        default=None,
+        count_max=MEMBER_GROUPS_MAX,
+        refers_to=GROUP_ID,
+        if_empty=IfEmpty.NOTHING,
     ),
 }
 _NAME: Mapping[str, Field] = {"name": fields.Name("Name of the group. Generated if omitted.", slashes=True)}

@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Boolean,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Object,
     Operation,
@@ -89,7 +90,9 @@ _ENTITY_OR_GROUP: Mapping[str, Field] = {
     "id": _Id("ID of the entity or group."),
     "name": fields.Name("Name of the entity or group.", required=True, slashes=True),
     "metadata": ImportedMetadata("Metadata of the entity or group.", default={}),
-    "policies": fields.IdentityPolicies("Policies of the entity or group.", count_max=_LIST_MAX),
+    "policies": fields.IdentityPolicies(
+        "Policies of the entity or group.", count_max=_LIST_MAX, if_empty=IfEmpty.NOTHING
+    ),
     **_TIMES,
 }
 _TOTP_SECRET: Mapping[str, Field] = {
@@ -106,26 +109,34 @@ _ENTITY: Mapping[str, Field] = {
     **_ENTITY_OR_GROUP,
     "disabled": Boolean("Whether the entity is disabled.", default=False),
     "aliases": Objects("Aliases of the entity.", members=_ALIAS),
-    "groups": fields.Ids("IDs of the entity's direct groups.", count_max=_LIST_MAX),
-    "merged": fields.Ids("IDs of the entities that were merged into the entity.", count_max=_LIST_MAX),
+    "groups": fields.Ids("IDs of the entity's direct groups.", count_max=_LIST_MAX, if_empty=IfEmpty.NOTHING),
+    "merged": fields.Ids(
+        "IDs of the entities that were merged into the entity.", count_max=_LIST_MAX, if_empty=IfEmpty.NOTHING
+    ),
     "totp_secrets": Objects("TOTP secrets of the entity.", members=_TOTP_SECRET),
 }
 _GROUP: Mapping[str, Field] = {
     **_ENTITY_OR_GROUP,
     "type": Text("Type of the group.", choices=tuple(GroupType), required=True),
-    "members": fields.Ids("IDs of the member groups.", count_max=_LIST_MAX),
-    "parents": fields.Ids("IDs of the groups that have this group as a member.", count_max=_LIST_MAX),
+    "members": fields.Ids("IDs of the member groups.", count_max=_LIST_MAX, if_empty=IfEmpty.NOTHING),
+    "parents": fields.Ids(
+        "IDs of the groups that have this group as a member.", count_max=_LIST_MAX, if_empty=IfEmpty.NOTHING
+    ),
     "modify_index": Integer("Number of writes to the group.", default=1),
     "alias": Object("Alias of an external group.", members=_ALIAS),
 }
 _ENFORCEMENT: Mapping[str, Field] = {
     "id": _Id("ID of the login enforcement."),
     "name": Text("Name of the login enforcement.", required=True),
-    "methods": fields.Ids("IDs of the accepted MFA methods.", required=True),
-    "accessors": Texts("Accessors of the auth methods whose logins require MFA.", count_max=_LIST_MAX),
-    "types": Texts("Types of the auth methods whose logins require MFA."),
-    "groups": fields.Ids("IDs of the groups whose members require MFA.", count_max=_LIST_MAX),
-    "entities": fields.Ids("IDs of the entities that require MFA.", count_max=_LIST_MAX),
+    "methods": fields.Ids("IDs of the accepted MFA methods.", required=True, if_empty=IfEmpty.NOTHING),
+    "accessors": Texts(
+        "Accessors of the auth methods whose logins require MFA.", count_max=_LIST_MAX, if_empty=IfEmpty.EVERYTHING
+    ),
+    "types": Texts("Types of the auth methods whose logins require MFA.", if_empty=IfEmpty.EVERYTHING),
+    "groups": fields.Ids(
+        "IDs of the groups whose members require MFA.", count_max=_LIST_MAX, if_empty=IfEmpty.EVERYTHING
+    ),
+    "entities": fields.Ids("IDs of the entities that require MFA.", count_max=_LIST_MAX, if_empty=IfEmpty.EVERYTHING),
 }
 
 _CASE: Mapping[str, Field] = {"ignore_case": Boolean("Let logins match the aliases in any letter case.", default=False)}

@@ -23,7 +23,17 @@ from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    HandlerContext,
+    IfEmpty,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import Hooks
 from holdfast.core.plugin.names import paced
@@ -51,7 +61,11 @@ class AfterRollback:
     def path(self) -> PathSpec:
         """Return the path below `sys/leases/`."""
         after = {"after": Text("The cursor from the previous page.", bytes_max=4096)}
-        ids = {"lease_ids": Texts("IDs from the list, with their namespace.", count_max=_BATCH_MAX)}
+        ids = {
+            "lease_ids": Texts(
+                "IDs from the list, with their namespace.", count_max=_BATCH_MAX, if_empty=IfEmpty.NOTHING
+            )
+        }
         operations = {
             Operation.READ: OperationSpec(self._list, "List the leases that a deactivated cluster issued.", after),
             Operation.UPDATE: OperationSpec(

@@ -18,6 +18,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Boolean,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -41,10 +42,12 @@ _REGISTER = {
         "Arguments of the command. Requires plugin_allow_args in the node's configuration.",
         distinct=False,
         value_format=Format.LINES,
+        if_empty=IfEmpty.NOTHING,
     ),
     "env": Texts(
         "Variables as NAME=VALUE. Each name must be in plugin_allowed_env in the node's configuration.",
         value_format=Format.LINES,
+        if_empty=IfEmpty.NOTHING,
     ),
     "oci_image": Text("Must be empty, because plugins do not run in containers."),
     "runtime": Text("Must be empty, because plugins do not run in containers."),

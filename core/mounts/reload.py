@@ -17,7 +17,17 @@ from holdfast.core.mounts.built_in import BUILT_IN
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, mount_table
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    HandlerContext,
+    IfEmpty,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
@@ -26,7 +36,7 @@ _HELP = "Restarts binary plugins from the catalog. To load new Python plugin cod
 _SCOPE = {"scope": Text('"global" also reloads on performance secondaries.', choices=("global",))}
 _BACKEND = {
     "plugin": Text("Type of the mounts to reload."),
-    "mounts": Texts("Paths of the mounts to reload."),
+    "mounts": Texts("Paths of the mounts to reload.", if_empty=IfEmpty.NOTHING),
     **_SCOPE,
 }
 _CAPTURES = {"kind": "Plugin type: secret, auth, database or unknown.", "name": "Name of the plugin."}

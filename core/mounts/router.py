@@ -20,7 +20,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, NOT_IN_MOUNT, Kind, Mount, M
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
-from holdfast.core.plugin.fields import Field, nulls_as_empty, parse
+from holdfast.core.plugin.fields import Field, has_nulls, nulls_as_empty, parse
 from holdfast.core.plugin.helpers.pagination import with_paging
 from holdfast.core.plugin.internal.contract import Action
 from holdfast.core.plugin.internal.hooks import Hooks, resolve_hooks
@@ -336,7 +336,7 @@ def parse_parameters(
 
 def _with_nulls_replaced(request: Request, declared: Mapping[str, Field], found: MatchedPath) -> Request:
     """Return a write as Vault reads it. Raises InvalidArgument if a parameter must not be null."""
-    if not (request.operation in _FALLBACK and None in request.data.values()):
+    if not (request.operation in _FALLBACK and has_nulls(request.data, declared)):
         return request
     data = nulls_as_empty(request.data, declared, clears=found.spec.null_clears, captures=found.fields)
     return msgspec.structs.replace(request, data=data)

@@ -16,7 +16,16 @@ from holdfast.core.mounts.router import MatchedPath, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import Engine, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import (
+    Engine,
+    HandlerContext,
+    IfEmpty,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+)
 from holdfast.core.plugin.fields import Texts
 from holdfast.core.plugin.helpers.spellings import find_spellings
 from holdfast.core.plugin.internal.hooks import hooks_by_type
@@ -44,6 +53,7 @@ _FIELDS = {
         " operation create for a write that would create the object.",
         required=True,
         count_max=REQUESTS_MAX,
+        if_empty=IfEmpty.NOTHING,
     )
 }
 _CAPTURE = re.compile(r"\{(\w+)(?:\.\.\.)?\}")

@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.mounts.table import Kind, LockoutConfig, MountConfig
-from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Object, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, IfEmpty, Integer, Object, Text, Texts
 from holdfast.proto.errors import InvalidArgument
 
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
@@ -82,9 +82,13 @@ CONFIG: Mapping[str, Field] = {
         "Request parameters that the audit log records in plaintext instead of as HMACs.",
         count_max=KEYS_MAX,
         default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
     "audit_non_hmac_response_keys": Texts(
-        "Response fields that the audit log records in plaintext instead of as HMACs.", count_max=KEYS_MAX, default=None
+        "Response fields that the audit log records in plaintext instead of as HMACs.",
+        count_max=KEYS_MAX,
+        default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
     "token_type": Text(
         "Type of the tokens that logins issue. A default-* value lets the role override it. For auth methods only.",
@@ -99,12 +103,16 @@ CONFIG: Mapping[str, Field] = {
         "Request headers that a binary plugin receives. Built-in engines receive the headers that they need.",
         count_max=KEYS_MAX,
         default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
     "allowed_response_headers": Texts(
-        "Headers that a binary plugin may set on a raw HTTP response.", count_max=KEYS_MAX, default=None
+        "Headers that a binary plugin may set on a raw HTTP response.",
+        count_max=KEYS_MAX,
+        default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
-    "allowed_managed_keys": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
-    "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
+    "allowed_managed_keys": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None, if_empty=IfEmpty.NOTHING),
+    "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None, if_empty=IfEmpty.NOTHING),
     "force_no_cache": Boolean(f"{NO_EFFECT} Cached reads are never stale.", default=None),
     "identity_token_key": Text(NO_EFFECT, default=None),
     "trim_request_trailing_slashes": Boolean(

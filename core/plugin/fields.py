@@ -14,8 +14,10 @@ import re
 from abc import ABC, abstractmethod
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from typing import Any, ClassVar, NamedTuple
 
+from holdfast.common.blank_lists import is_blank_list
 from holdfast.common.durations import parse_seconds
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE
 from holdfast.core.plugin.internal.labels import label_of
@@ -237,14 +239,31 @@ class Duration(Field):
         return {"type": ["string", "integer"], "examples": ["1h30m", 5400]}
 
 
+class IfEmpty(Enum):
+    """What an empty list means. That decides how a blank list is read: one whose entries are all blank."""
+
+    NOTHING = auto()
+    """It grants, selects or sets nothing, so a blank list is read as an empty one."""
+    EVERYTHING = auto()
+    """It allows or inherits everything, or lifts a requirement, so a blank list is never read as an empty one."""
+
+
+BLANK = ("",)
+"""A blank list that `Texts.keeps_blank` has kept. The handler must grant nothing for it."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Texts(Field):
     """A list of strings or a comma-separated string, parsed to a tuple without empty items; () if omitted.
 
     distinct: remove duplicates. choices: the allowed values, if restricted.
+    if_empty: what an empty list means. Every built-in list declares it; None is read like `IfEmpty.NOTHING`.
+    keeps_blank: with `IfEmpty.EVERYTHING`, read a blank list as `BLANK` instead of rejecting it.
     """
 
     default: Any = ()
+    if_empty: IfEmpty | None = None
+    keeps_blank: bool = False
     count_max: int = 1000
     distinct: bool = True
     choices: tuple[str, ...] = ()
@@ -262,10 +281,24 @@ class Texts(Field):
             raise InvalidArgument(f"{name} must be a list of strings", field=name)
         if len(items) > self.count_max:
             raise InvalidArgument(f"{name} has over {self.count_max} strings", field=name)
+        if self.check_blank(value, name):
+            return BLANK
         result = tuple(item for item in (dict.fromkeys(items) if self.distinct else items) if item)
         if self.choices and not set(result) <= set(self.choices):
             raise InvalidArgument(f"{name} may contain only {', '.join(self.choices)}", field=name)
         return result
+
+    def check_blank(self, value: Any, name: str) -> bool:
+        """Return whether a value is a blank list that must be kept. Raises InvalidArgument if it is rejected."""
+        if self.if_empty is not IfEmpty.EVERYTHING or not is_blank_list(value):
+            return False
+        if not self.keeps_blank:
+            raise InvalidArgument(
+                f"{name} has only blank entries, and an empty list would not restrict anything: check for an unset"
+                ' variable, or send [] or "" if the list should be empty',
+                field=name,
+            )
+        return True
 
     def schema(self) -> dict[str, Any]:
         item: dict[str, Any] = {"type": "string"} | ({"enum": [*self.choices]} if self.choices else {})
@@ -447,13 +480,16 @@ def nulls_as_empty(
     """Replace each null with its parameter's `null_value`. Raises InvalidArgument for `NotNull`.
 
     Vault reads null as the zero value of the parameter's type. In an action, that mostly has the effect of omitting
-    the parameter, so only the exceptions declare a `null_value`.
+    the parameter, so only the exceptions declare a `null_value`. The same holds for an object's declared members.
 
     clears: also replace the nulls of the parameters that declare none. captures: the names of the path's captures.
     """
     result = dict(data)
     for name, value in data.items():
-        if value is not None or (spec := declared.get(name)) is None:
+        spec = declared.get(name)
+        if members := _members_of(spec, value):
+            result[name] = nulls_as_empty(value, members, clears=False)
+        if value is not None or spec is None:
             continue
         if isinstance(spec.null_value, NotNull):
             if spec.null_value.unless_captured not in captures:
@@ -461,6 +497,20 @@ def nulls_as_empty(
         elif not spec.required and (clears or spec.null_value is not EMPTY):
             result[name] = _null_value(spec)
     return result
+
+
+def has_nulls(data: Mapping[str, Any], declared: Mapping[str, Field]) -> bool:
+    """Return whether a parameter, or a declared member of one, is null."""
+    for name, value in data.items():
+        if value is None:
+            return True
+        if type(value) is dict and (members := _members_of(declared.get(name), value)) and has_nulls(value, members):
+            return True
+    return False
+
+
+def _members_of(spec: Field | None, value: Any) -> Mapping[str, Field] | None:
+    return spec.members if isinstance(spec, Object) and isinstance(value, dict) else None
 
 
 def not_null(name: str) -> InvalidArgument:

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from holdfast.common import json_codec
-from holdfast.core.plugin import Field, Object, Text, Texts
-from holdfast.core.plugin.fields import coerce_map, coerce_text, schema_of
+from holdfast.core.plugin import Field, IfEmpty, Object, Text, Texts
+from holdfast.core.plugin.fields import BLANK, coerce_map, coerce_text, schema_of
 from holdfast.core.plugin.presentation import POLICY, Reference
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -91,6 +91,8 @@ class Policies(Texts):
 
     def read(self, value: Any, name: str) -> Any:
         written = super().read(value, name)
+        if written == BLANK:
+            return BLANK
         names = self.effective(written)
         if not all(map(names_policy, names)):
             raise InvalidArgument(
@@ -105,11 +107,13 @@ class Policies(Texts):
 class Networks(Texts):
     """CIDR blocks (RFC 4632). A plain address is a block with only that address.
 
+    By default, an empty list means every address, as it does for `contained`.
     as_written: `read` keeps the spelling, and `effective` returns the blocks.
     bare_hosts: in that spelling a single address has no prefix length, as in Vault's `token_bound_cidrs`.
     """
 
     count_max: int = 256
+    if_empty: IfEmpty | None = IfEmpty.EVERYTHING
     as_written: bool = False
     bare_hosts: bool = False
     kind: ClassVar[str] = "list of networks"

@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
     Field,
     Handler,
     HandlerContext,
+    IfEmpty,
     Object,
     Operation,
     OperationSpec,
@@ -267,8 +268,10 @@ class _CapabilityQueries:
     def paths(self) -> Sequence[PathSpec]:
         accessor = "Accessor of the token to check."
         queries: dict[str, Field] = {
-            "paths": Texts("Paths to check, as a list or separated by commas.", count_max=_PATHS_MAX),
-            "path": Texts("Deprecated name for paths.", count_max=_PATHS_MAX),
+            "paths": Texts(
+                "Paths to check, as a list or separated by commas.", count_max=_PATHS_MAX, if_empty=IfEmpty.NOTHING
+            ),
+            "path": Texts("Deprecated name for paths.", count_max=_PATHS_MAX, if_empty=IfEmpty.NOTHING),
             "sources": Boolean(
                 "Include the source of each policy (the token, the entity or a group), and the capabilities that a rule"
                 " on another path withholds.",
@@ -284,7 +287,10 @@ class _CapabilityQueries:
             ),
             "accessor": TokenName(accessor),
             "policies": Texts(
-                "Policies to evaluate instead of a token's policies.", count_max=_POLICIES_MAX, refers_to=POLICY
+                "Policies to evaluate instead of a token's policies.",
+                count_max=_POLICIES_MAX,
+                refers_to=POLICY,
+                if_empty=IfEmpty.EVERYTHING,
             ),
             "parameters": Object("Parameters of the denied request."),
             "wrap_ttl": Duration("Wrapping TTL of the denied request."),

@@ -14,7 +14,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import HandlerContext, IfEmpty, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.declared import no_effect
 from holdfast.core.plugin.fields import Boolean, Duration, Field, FormHints, Integer, Text
 from holdfast.core.plugin.forms import PathPattern, PathPatterns
@@ -86,13 +86,17 @@ _COUNT: Mapping[str, Field] = {
 }
 
 _CONFIG: Mapping[str, Field] = {
-    "rate_limit_exempt_paths": PathPatterns("Paths that are exempt from rate limits.", default=None),
+    "rate_limit_exempt_paths": PathPatterns(
+        "Paths that are exempt from rate limits.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "enable_rate_limit_audit_logging": Boolean("Record rate-limited requests in the audit log."),
     "enable_rate_limit_response_headers": Boolean(
         "Include the limit and its reset time in the headers of rate-limited responses."
     ),
     "absolute_rate_limit_exempt_paths": PathPatterns(
-        "Paths, with their namespace, that are exempt from the rate limits of all namespaces.", default=None
+        "Paths, with their namespace, that are exempt from the rate limits of all namespaces.",
+        default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
 }
 

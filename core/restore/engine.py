@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -77,7 +78,7 @@ class RepairEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         after = {"after": Text("The `next` of the previous response. Repeat until that is empty.")}
-        ids = {"ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX)}
+        ids = {"ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX, if_empty=IfEmpty.NOTHING)}
         read = OperationSpec(self._list, "List the findings, the differences, and the IDs of obsolete ones.", after)
         apply = OperationSpec(
             self._apply, "Repair findings. Each that remains has a warning.", ids | _MERGE_FIELDS, serialize=False

@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Login,
     Response,
@@ -45,7 +46,11 @@ from holdfast.proto.errors import (
 from holdfast.storage.transaction import Transaction
 
 CREATE_FIELDS: Mapping[str, Field] = {
-    "policies": Policies("Policies to attach to the token. Defaults to the policies of the calling token."),
+    "policies": Policies(
+        "Policies to attach to the token. Defaults to the policies of the calling token.",
+        if_empty=IfEmpty.EVERYTHING,
+        keeps_blank=True,
+    ),
     "ttl": Duration("Initial TTL of the token.", default=0),
     "lease": Duration("Deprecated name for ttl.", default=0, deprecated="ttl"),
     "explicit_max_ttl": Duration("Hard limit on the token's lifetime, regardless of renewals.", default=0),

@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 
 from holdfast.core.plugin import HandlerContext, TokenType
+from holdfast.core.plugin.fields import BLANK
 from holdfast.core.plugin.helpers.token_params import type_of
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
@@ -121,10 +122,16 @@ class GrantRules:
         return "token-" + re.sub(r"[^a-zA-Z0-9_.-]", "-", name) if name else "token"
 
     def _policies(self) -> tuple[str, ...]:
-        """Return the policies. A role decides them only if it lists allowed or disallowed policies."""
-        requested = set(self._ctx.data["policies"])
+        """Return the policies. A role decides them only if it lists allowed or disallowed policies.
+
+        `requested` is None if the request lists nothing, and so inherits. A blank list requests the empty set.
+        """
+        listed = self._ctx.data["policies"]
+        requested = set(listed) - set(BLANK) if listed else None
+        if listed == BLANK:
+            self._warnings.append("policies has only blank entries, which grant nothing: check for an unset variable")
         policies = self._policies_from_role(requested) if self._role.decides else self._policies_from_parent(requested)
-        if self._removes_default(requested):
+        if self._removes_default(requested or set()):
             policies = policies - {DEFAULT_POLICY}
         if ROOT_POLICY not in policies:
             return tuple(sorted(policies))
@@ -135,9 +142,9 @@ class GrantRules:
             raise self._denial(phrase, "only a token with the root policy can create a token with the root policy")
         return (ROOT_POLICY,)
 
-    def _policies_from_parent(self, requested: set[str]) -> set[str]:
+    def _policies_from_parent(self, requested: set[str] | None) -> set[str]:
         held = set(self._parent.policies)
-        if not requested:
+        if requested is None:
             return held
         if self._ctx.caller.sudo:
             return requested | {DEFAULT_POLICY}
@@ -148,13 +155,15 @@ class GrantRules:
             )
         return requested | (held & {DEFAULT_POLICY})
 
-    def _policies_from_role(self, requested: set[str]) -> set[str]:
-        policies = (requested or self._implied_policies()) - {DEFAULT_POLICY}
+    def _policies_from_role(self, requested: set[str] | None) -> set[str]:
+        policies = self._requested_or_implied(requested) - {DEFAULT_POLICY}
         self._check_role_allows(policies)
         return policies if self._role.forbids(DEFAULT_POLICY) else policies | {DEFAULT_POLICY}
 
-    def _implied_policies(self) -> set[str]:
-        """Return the policies for a request to a role that names none."""
+    def _requested_or_implied(self, requested: set[str] | None) -> set[str]:
+        """Return the policies that a request to a role asks for."""
+        if requested is not None:
+            return requested
         return set(self._role.allowed_policies if self._role.restricts else self._parent.policies)
 
     def _removes_default(self, requested: set[str]) -> bool:
@@ -227,11 +236,11 @@ class VaultGrantRules(GrantRules):
         """A hyphen also replaces "_" and ".", and one final hyphen is dropped."""
         return re.sub(r"[_.]", "-", super()._display_name()).removesuffix("-")
 
-    def _policies_from_role(self, requested: set[str]) -> set[str]:
+    def _policies_from_role(self, requested: set[str] | None) -> set[str]:
         """Unless the role adds the default policy, it checks that policy like any other."""
         if not self._declines_default and not self._role.forbids(DEFAULT_POLICY):
             return super()._policies_from_role(requested)
-        policies = requested or self._implied_policies()
+        policies = self._requested_or_implied(requested)
         self._check_role_allows(policies)
         return policies
 

@@ -23,6 +23,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Object,
     Operation,
@@ -54,14 +55,14 @@ _RESPONSE: Mapping[str, Field] = {
     "lease_id": Text("ID of the wrapped response's lease."),
     "lease_duration": Duration("TTL of the wrapped response's lease.", default=0),
     "renewable": Boolean("Whether the wrapped response's lease is renewable.", default=False),
-    "warnings": Texts("Warnings of the wrapped response."),
+    "warnings": Texts("Warnings of the wrapped response.", if_empty=IfEmpty.NOTHING),
 }
 
 _TOKEN: Mapping[str, Field] = {
     "id": _ID,
     "accessor": Text("Accessor of the token.", required=True),
     "parent": Text("ID of the parent token; empty for an orphan.", bytes_max=TOKEN_CHARS_MAX, secret=True),
-    "policies": Policies("Policies of the token.", count_max=4096),
+    "policies": Policies("Policies of the token.", count_max=4096, if_empty=IfEmpty.NOTHING),
     "creation_time": UnixTime("When the token was created.", required=True),
     "last_renewal_time": UnixTime("When the token was last renewed."),
     "expire_time": UnixTime("When the token expires. Only a root token may omit it."),

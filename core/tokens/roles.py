@@ -18,6 +18,7 @@ from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -61,19 +62,31 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
     allowed_policies: Annotated[
         tuple[str, ...],
         Policies(
-            "Policies that tokens of this role may have. If empty, they are limited to the calling token's policies."
+            "Policies that tokens of this role may have. If empty, they are limited to the calling token's policies.",
+            if_empty=IfEmpty.EVERYTHING,
         ),
     ] = ()
-    disallowed_policies: Annotated[tuple[str, ...], Policies("Policies that tokens of this role must not have.")] = ()
+    disallowed_policies: Annotated[
+        tuple[str, ...], Policies("Policies that tokens of this role must not have.", if_empty=IfEmpty.EVERYTHING)
+    ] = ()
     allowed_policies_glob: Annotated[
-        tuple[str, ...], Policies("Like allowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB)
+        tuple[str, ...],
+        Policies(
+            "Like allowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB, if_empty=IfEmpty.EVERYTHING
+        ),
     ] = ()
     disallowed_policies_glob: Annotated[
-        tuple[str, ...], Policies("Like disallowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB)
+        tuple[str, ...],
+        Policies(
+            "Like disallowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB, if_empty=IfEmpty.EVERYTHING
+        ),
     ] = ()
     allowed_entity_aliases: Annotated[
         tuple[str, ...],
-        _AliasPatterns("Names that a request may give as entity_alias, in any letter case and with `*` as a wildcard."),
+        _AliasPatterns(
+            "Names that a request may give as entity_alias, in any letter case and with `*` as a wildcard.",
+            if_empty=IfEmpty.NOTHING,
+        ),
         Stored(level=FeatureLevel.V0_4),
         NULL_UNTIL_WRITTEN,
     ] = ()

@@ -10,6 +10,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Boolean,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -98,7 +99,9 @@ def events_mount() -> SystemMount:
     """Return the system mount. A gateway passes an upgraded request to `Watches.subscribe` instead of the handler."""
     parameters = {
         "json": Boolean("Must be true: events are sent as JSON."),
-        "namespaces": Texts("Patterns of descendant namespaces to include, such as `*`.", count_max=_GLOBS_MAX),
+        "namespaces": Texts(
+            "Patterns of descendant namespaces to include, such as `*`.", count_max=_GLOBS_MAX, if_empty=IfEmpty.NOTHING
+        ),
         "filter": Text("A condition, such as `data_path == secret/data/app`.", bytes_max=FILTER_BYTES_MAX),
     }
     read = OperationSpec(_reject_plain_read, "Subscribe to events.", parameters, presentation=NO_FORM)

@@ -80,7 +80,7 @@ from holdfast.engines.aws.records import (
     RootConfig,
     load_root,
 )
-from holdfast.engines.aws.roles import Roles, role_risks
+from holdfast.engines.aws.roles import Roles, check_issuable, role_risks
 from holdfast.engines.aws.rotate_root import RootKey
 from holdfast.engines.aws.static_creds import StaticRoles
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -288,6 +288,7 @@ class AwsEngine:
         name = ctx.fields["name"]
         role = await self._roles.load(ctx, view)
         insecure.enforce(role_risks(role))
+        check_issuable(role)
         root = await load_root(view, vault_mode=ctx.vault_mode)
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]

@@ -13,7 +13,7 @@ from typing import Annotated, Self
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, StorageView, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import JsonText, Metadata
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
@@ -47,10 +47,12 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
     sts_endpoint: Annotated[str, Text("A custom URL for the STS endpoint.")] = ""
     sts_region: Annotated[str, Text("A custom region for STS.")] = ""
     sts_fallback_endpoints: Annotated[
-        tuple[str, ...], Texts("STS endpoints to try in order if sts_endpoint cannot be reached.")
+        tuple[str, ...],
+        Texts("STS endpoints to try in order if sts_endpoint cannot be reached.", if_empty=IfEmpty.NOTHING),
     ] = ()
     sts_fallback_regions: Annotated[
-        tuple[str, ...], Texts("The regions of sts_fallback_endpoints, in the same order.", distinct=False)
+        tuple[str, ...],
+        Texts("The regions of sts_fallback_endpoints, in the same order.", distinct=False, if_empty=IfEmpty.NOTHING),
     ] = ()
     max_retries: Annotated[
         int, Integer("In Vault mode, how often a throttled or failed call is retried. -1 means 3 times.", minimum=-1)
@@ -94,19 +96,28 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             "The type of credentials: iam_user, assumed_role, federation_token or session_token.",
             choices=(USER, ASSUMED, FEDERATED, SESSION),
             required=True,
+            if_empty=IfEmpty.NOTHING,
         ),
         Stored(parameter="credential_type"),
     ]
     policy_document: Annotated[str, JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240)] = ""
     policy_arns: Annotated[
-        tuple[str, ...], Texts("The ARNs of managed IAM policies for the credentials."), NULL_UNTIL_WRITTEN
+        tuple[str, ...],
+        Texts("The ARNs of managed IAM policies for the credentials.", if_empty=IfEmpty.EVERYTHING, keeps_blank=True),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     role_arns: Annotated[
-        tuple[str, ...], Texts("The ARNs of the IAM roles that may be assumed."), NULL_UNTIL_WRITTEN
+        tuple[str, ...],
+        Texts("The ARNs of the IAM roles that may be assumed.", if_empty=IfEmpty.NOTHING),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     iam_groups: Annotated[
         tuple[str, ...],
-        Texts("The IAM groups that users join, or whose policies apply to STS credentials."),
+        Texts(
+            "The IAM groups that users join, or whose policies apply to STS credentials.",
+            if_empty=IfEmpty.EVERYTHING,
+            keeps_blank=True,
+        ),
         NULL_UNTIL_WRITTEN,
     ] = ()
     iam_tags: Annotated[

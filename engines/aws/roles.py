@@ -16,10 +16,11 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.declared import parameters, require_levels, response, updated
+from holdfast.core.plugin.fields import BLANK
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, SESSION, USER, Role
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _ROLE: Mapping[str, Field] = {
     **parameters(Role),
@@ -49,6 +50,8 @@ _VALID_CREDENTIAL_TYPES: Mapping[str, tuple[str, ...]] = {
 }
 """The credential types for which each parameter is valid."""
 
+_BLANK_REMEDY = "check for an unset variable, and write the role again"
+
 
 class Roles(Folder[Role]):
     """The dynamic roles of a mount."""
@@ -72,7 +75,7 @@ class Roles(Folder[Role]):
             data, before = _translate_legacy_parameters(sent, **legacy), None
         role = updated(before or Role, data, has_one_path=ctx.vault_mode and "arn" in legacy)
         for name, kinds in _VALID_CREDENTIAL_TYPES.items():
-            if getattr(role, name) and not set(kinds) & set(role.credential_types):
+            if getattr(role, name) and getattr(role, name) != BLANK and not set(kinds) & set(role.credential_types):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
         if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
             raise InvalidArgument("default_sts_ttl must not be longer than max_sts_ttl", field="default_sts_ttl")
@@ -86,11 +89,27 @@ class Roles(Folder[Role]):
 
 
 def role_risks(role: Role) -> list[insecure.Risk]:
-    """Return a risk if the role names an MFA device that some of its credentials do not need."""
-    if not role.mfa_serial_number or role.credential_types == (SESSION,):
+    """Return the risks of a role: blank permissions, and an MFA device that some of its credentials do not need."""
+    risks = [
+        insecure.Risk(name, f"{name} has only blank entries, so the role issues nothing", _BLANK_REMEDY)
+        for name in _find_blank_lists(role)
+    ]
+    if role.mfa_serial_number and role.credential_types != (SESSION,):
+        problem = "mfa_serial_number applies only to session_token, so other credentials are issued without an MFA code"
+        risks.append(insecure.Risk("mfa_serial_number", problem, "remove it, or use credential_type=session_token"))
+    return risks
+
+
+def check_issuable(role: Role) -> None:
+    """Raise FailedPrecondition for blank permissions. Without a session policy, AWS would apply no restriction."""
+    if names := _find_blank_lists(role):
+        raise FailedPrecondition(f"the role's {names[0]} has only blank entries: {_BLANK_REMEDY}")
+
+
+def _find_blank_lists(role: Role) -> list[str]:
+    if role.credential_types == (SESSION,):  # it takes no policies
         return []
-    problem = "mfa_serial_number applies only to session_token, so other credentials are issued without an MFA code"
-    return [insecure.Risk("mfa_serial_number", problem, "remove it, or use credential_type=session_token")]
+    return [name for name in ("policy_arns", "iam_groups") if getattr(role, name) == BLANK]
 
 
 def _translate_legacy_parameters(sent: Mapping[str, Any], policy: str = "", arn: str = "") -> dict[str, Any]:

@@ -20,6 +20,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     NewLease,
     Object,
@@ -125,9 +126,13 @@ _CONFIG: Mapping[str, Field] = {
     "password": Text(
         "The password of the database user in `username`. It is never returned.", secret=True, default=None
     ),
-    "allowed_roles": Texts("The roles that may use this connection. * matches any characters.", default=None),
+    "allowed_roles": Texts(
+        "The roles that may use this connection. * matches any characters.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "verify_connection": Boolean("Verify the connection before storing it.", default=None),
-    "root_rotation_statements": Statements("The SQL statements that change the password of the engine's own user."),
+    "root_rotation_statements": Statements(
+        "The SQL statements that change the password of the engine's own user.", if_empty=IfEmpty.NOTHING
+    ),
     "username_template": Text("The template for the names of dynamic users.", bytes_max=2048, default=None),
     "password_policy": Text(
         "The password policy for all passwords generated for this connection.", default=None, refers_to=PASSWORD_POLICY
@@ -219,13 +224,19 @@ _ROLE: Mapping[str, Field] = {
         label="DB name",
     ),
     "creation_statements": Statements(
-        "The SQL statements that create a user from {{name}}, {{password}} and {{expiration}}."
+        "The SQL statements that create a user from {{name}}, {{password}} and {{expiration}}.",
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "revocation_statements": Statements(
-        "The SQL statements that drop the user {{name}}. If omitted, built-in statements are used."
+        "The SQL statements that drop the user {{name}}. If omitted, built-in statements are used.",
+        if_empty=IfEmpty.NOTHING,
     ),
-    "rollback_statements": Statements("The SQL statements that clean up if the creation of {{name}} fails partway."),
-    "renew_statements": Statements("The SQL statements that extend the validity of {{name}} until {{expiration}}."),
+    "rollback_statements": Statements(
+        "The SQL statements that clean up if the creation of {{name}} fails partway.", if_empty=IfEmpty.NOTHING
+    ),
+    "renew_statements": Statements(
+        "The SQL statements that extend the validity of {{name}} until {{expiration}}.", if_empty=IfEmpty.NOTHING
+    ),
     "default_ttl": Duration("The default TTL of a user's lease."),
     "max_ttl": Duration("The maximum TTL of a user's lease, including renewals.", prominent=True),
     "credential_type": CREDENTIAL_TYPE,
@@ -240,7 +251,9 @@ _IMPORTED_LEASE: Mapping[str, Field] = {
     "username": Text("The name of the dynamic user.", required=True),
     "role": Text("The name of the role.", required=True),
     "db_name": Text("The name of the connection under config/.", required=True, label="DB name"),
-    "revocation_statements": Statements("The statements that drop the user once the role is deleted.", default=()),
+    "revocation_statements": Statements(
+        "The statements that drop the user once the role is deleted.", default=(), if_empty=IfEmpty.NOTHING
+    ),
 }
 
 

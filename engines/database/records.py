@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
 from holdfast.common.durations import parse_seconds
 from holdfast.common.network.connect import AGE_MAX_S
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, StorageView, records
+from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView, Texts, records
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
@@ -138,12 +138,11 @@ Stored = TypeVar("Stored", Config, Role, StaticRole)
 
 
 @dataclass(frozen=True, kw_only=True)
-class Statements(Field):
+class Statements(Texts):
     """A parameter that takes an SQL string or a list of SQL strings. Commas are not treated as separators."""
 
     default: Any = None
     value_format: Format | None = Format.SQL
-    kind: ClassVar[str] = "list of strings"
 
     def read(self, value: Any, name: str) -> Any:
         """Validate the value and return a tuple of the non-blank strings."""
@@ -154,10 +153,8 @@ class Statements(Field):
             raise InvalidArgument(f"{name} is over {STATEMENTS_BYTES_MAX} bytes long", field=name)
         if any("\x00" in text or (not text.isascii() and _has_surrogate(text)) for text in texts):
             raise InvalidArgument(f"{name} contains a NUL character or invalid Unicode", field=name)
+        self.check_blank(value, name)
         return tuple(text for text in texts if text.strip())
-
-    def schema(self) -> dict[str, Any]:
-        return {"type": ["array", "string"], "items": {"type": "string"}}
 
 
 async def with_credential_config(ctx: HandlerContext, view: StorageView) -> HandlerContext:

@@ -15,6 +15,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -71,7 +72,8 @@ _PARAMETERS: Mapping[str, Field] = {
     "rotation_window": Duration("How long after the scheduled time a rotation may still start: at least an hour."),
     "rotation_statements": Statements(
         "The SQL statements that set the password of {{name}} to {{password}}. If omitted, built-in statements"
-        " are used."
+        " are used.",
+        if_empty=IfEmpty.NOTHING,
     ),
     "credential_type": CREDENTIAL_TYPE,
     "credential_config": CREDENTIAL_CONFIG,

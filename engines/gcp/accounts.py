@@ -19,6 +19,7 @@ import msgspec
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -64,7 +65,9 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unimpleme
 _COMMON: Mapping[str, Field] = {
     "secret_type": Text("The type of secret: access_token or service_account_key.", choices=(TOKEN, KEY), default=None),
     "bindings": bindings.BindingsText("The IAM roles of the service account, by resource.", default=None),
-    "token_scopes": Texts("The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None),
+    "token_scopes": Texts(
+        "The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None, if_empty=IfEmpty.NOTHING
+    ),
 }
 _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
     ROLESETS: {"project": Text("The project in which the service account is created.", default=None), **_COMMON},

@@ -16,6 +16,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     NewLease,
     Operation,
     OperationSpec,
@@ -86,7 +87,9 @@ _IMPERSONATED: Mapping[str, Field] = {
         "The service account to impersonate. The engine's own account must be allowed to create tokens for it.",
         default=None,
     ),
-    "token_scopes": Texts("The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None),
+    "token_scopes": Texts(
+        "The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "ttl": Duration("The TTL of access tokens. Defaults to one hour.", maximum=12 * 3600),
 }
 

@@ -20,6 +20,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     NewLease,
     Operation,
     OperationSpec,
@@ -75,7 +76,7 @@ _CREDS: Mapping[str, Field] = {
         "Create a ClusterRoleBinding, which grants the role in all namespaces.", default=False
     ),
     "ttl": Duration("The TTL of the token.", default=0),
-    "audiences": Texts("The audiences of the token."),
+    "audiences": Texts("The audiences of the token.", if_empty=IfEmpty.EVERYTHING),
 }
 _IMPORTED_LEASE: Mapping[str, Field] = {
     "namespace": Text("The namespace of the service account.", required=True),
@@ -90,7 +91,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     allowed_kubernetes_namespaces: Annotated[
-        tuple[str, ...], Texts("The namespaces in which tokens may be created. * allows all.")
+        tuple[str, ...], Texts("The namespaces in which tokens may be created. * allows all.", if_empty=IfEmpty.NOTHING)
     ] = ()
     allowed_kubernetes_namespace_selector: Annotated[
         str, Selector("A label selector for further namespaces in which tokens may be created.")
@@ -111,7 +112,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     token_max_ttl: Annotated[int, Duration("The maximum TTL of tokens.")] = 0
     token_default_audiences: Annotated[
         tuple[str, ...],
-        Texts("The default audiences of tokens. If empty, the cluster's own audience."),
+        Texts("The default audiences of tokens. If empty, the cluster's own audience.", if_empty=IfEmpty.EVERYTHING),
         NULL_UNTIL_WRITTEN,
     ] = ()
     extra_labels: Annotated[

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, ClassVar
 
 from holdfast.common.json_codec import DATA_BYTES_MAX
-from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
+from holdfast.core.plugin import Base64, Boolean, Duration, Field, IfEmpty, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT
 from holdfast.core.plugin.names import PAGING
@@ -145,6 +145,7 @@ SETTINGS: Mapping[str, Field] = {
         "The clusters to replicate the secret to, by their names in sys/replication.",
         default=None,
         count_max=REPLICAS_MAX,
+        if_empty=IfEmpty.NOTHING,
     ),
     "replica_key_ids": Metadata(
         "With `replicas`: the KmsKeyId that AWS clients see for each replica. It has no effect.",
@@ -177,7 +178,8 @@ PATCH: Mapping[str, Field] = {
         "Options for the write, such as cas for check-and-set.",
         members={
             "cas": Integer(
-                "Check-and-set: write only if this is the current version. 0 requires that the secret has no version."
+                "Check-and-set: write only if this is the current version. 0 requires that the secret has no version.",
+                null_value=0,
             ),
             "exists": EXISTS,
         },
@@ -199,7 +201,11 @@ WRITE: Mapping[str, Field] = {
     "version_id": Text(
         "The id of the new version. Repeating a write with the same id and data has no effect.", bytes_max=64
     ),
-    "stages": Texts("The stage labels of the new version. Defaults to AWSCURRENT.", count_max=STAGES_MAX),
+    "stages": Texts(
+        "The stage labels of the new version. Defaults to AWSCURRENT.",
+        count_max=STAGES_MAX,
+        if_empty=IfEmpty.EVERYTHING,
+    ),
     **ATTRIBUTES,
     "details": Boolean("Return all metadata of the new version.", default=False),
     "settings": Object("Settings of the secret to update in the same write.", members=SETTINGS),
@@ -217,8 +223,16 @@ DETAILED_PAGE: Mapping[str, Field] = {
     **PAGE,
     "details": Boolean("Return the metadata of each secret in `secrets`.", default=False),
     "deleted": Boolean("With `details`: if true, list only recoverable deleted secrets; if false, only the others."),
-    "prefixes": Texts("With `recursive`: list only the paths that begin with one of these prefixes.", count_max=100),
-    "names": Texts("With `details`: list only these secrets, in this order and in one page.", count_max=100),
+    "prefixes": Texts(
+        "With `recursive`: list only the paths that begin with one of these prefixes.",
+        count_max=100,
+        if_empty=IfEmpty.EVERYTHING,
+    ),
+    "names": Texts(
+        "With `details`: list only these secrets, in this order and in one page.",
+        count_max=100,
+        if_empty=IfEmpty.EVERYTHING,
+    ),
     "sort_key": Text(
         "With `details`: return only this field of each secret, in `sort_keys`, instead of `secrets`.",
         choices=("created_time", "changed_time", "accessed"),

@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     NewLease,
     Object,
     Operation,
@@ -59,7 +60,9 @@ _CHECK_OUT_PARAMETERS: Mapping[str, Field] = {
     "ttl": Duration("The TTL of this check-out, if shorter than the library's.", default=0)
 }
 _CHECK_IN_PARAMETERS: Mapping[str, Field] = {
-    "service_account_names": Texts("The accounts to check in. Optional if only one is checked out.", count_max=100)
+    "service_account_names": Texts(
+        "The accounts to check in. Optional if only one is checked out.", count_max=100, if_empty=IfEmpty.EVERYTHING
+    )
 }
 _IMPORT_PARAMETERS: Mapping[str, Field] = {
     **parameters(Library),

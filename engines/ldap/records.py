@@ -17,7 +17,7 @@ from typing import Annotated, Self
 import msgspec
 
 from holdfast.common.random_text import random_text
-from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, StorageView, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers import deleted_connections
@@ -198,7 +198,13 @@ class Library(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     service_account_names: Annotated[
-        tuple[str, ...], Texts("The existing service accounts that can be checked out.", count_max=100, required=True)
+        tuple[str, ...],
+        Texts(
+            "The existing service accounts that can be checked out.",
+            count_max=100,
+            required=True,
+            if_empty=IfEmpty.NOTHING,
+        ),
     ]
     ttl: Annotated[int, Duration("The TTL of a check-out. Defaults to one day.")] = 24 * 3600
     max_ttl: Annotated[int, Duration("The maximum TTL of a check-out, including renewals. Defaults to one day.")] = (

@@ -14,6 +14,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Response,
     StorageView,
@@ -36,7 +37,12 @@ class _SpelledDuration(Duration):
 
 
 URL_FIELDS: Mapping[str, Field] = {
-    **{name: Texts(f"The URLs of the {name.replace('_', ' ')}.", default=None, distinct=False) for name in URLS},
+    **{
+        name: Texts(
+            f"The URLs of the {name.replace('_', ' ')}.", default=None, distinct=False, if_empty=IfEmpty.NOTHING
+        )
+        for name in URLS
+    },
     "enable_templating": Boolean("Expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs."),
 }
 CRL: Mapping[str, Field] = {

@@ -95,6 +95,15 @@ class _GoDuration(Duration):
         return f"{seconds * 1000:g}ms"
 
 
+class _SafetyBuffer(Duration):
+    """A delay before a removal. "" is rejected, because reading it as 0 would remove everything at its expiry."""
+
+    def read(self, value: Any, name: str) -> Any:
+        if value == "":
+            raise InvalidArgument(f"{name} is empty: send a duration such as 72h, or omit the parameter", field=name)
+        return super().read(value, name)
+
+
 _NO_SUCH_DATA = no_effect("no such data is stored")
 _PACED = no_effect("tidy paces itself")
 _NOT_COUNTED = no_effect("stored certificates are not counted")
@@ -114,20 +123,22 @@ class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
         bool, Boolean("Remove expired certificates from the CRLs."), Stored(parameter="tidy_revoked_certs")
     ] = False
     safety_s: Annotated[
-        int, Duration("How long after its expiry a certificate is removed."), Stored(parameter="safety_buffer")
+        int, _SafetyBuffer("How long after its expiry a certificate is removed."), Stored(parameter="safety_buffer")
     ] = 72 * 3600
     accounts: Annotated[
         bool, Boolean("Remove ACME accounts whose certificates have all expired."), Stored(parameter="tidy_acme")
     ] = False
     account_safety_s: Annotated[
         int,
-        Duration("How long after the expiry of its certificates an ACME account is removed."),
+        _SafetyBuffer("How long after the expiry of its certificates an ACME account is removed."),
         Stored(parameter="acme_account_safety_buffer"),
     ] = 30 * 86_400
     tidy_expired_issuers: Annotated[
         bool, Boolean("In Vault mode: remove expired issuers, except the default. Their keys remain.")
     ] = False
-    issuer_safety_buffer: Annotated[int, Duration("How long after its expiry an issuer is removed.")] = 365 * 86_400
+    issuer_safety_buffer: Annotated[int, _SafetyBuffer("How long after its expiry an issuer is removed.")] = (
+        365 * 86_400
+    )
     tidy_cert_metadata: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     tidy_cmpv2_nonce_store: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     tidy_cross_cluster_revoked_certs: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.presentation import Format
@@ -34,9 +34,10 @@ def flag(help_: str, *, default: bool = False) -> Boolean:
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class _AsWritten(Texts):
-    """A list that keeps its duplicates, because a read returns what was written."""
+    """A list that keeps its duplicates, because a read returns what was written. An empty one allows no name."""
 
     distinct: bool = False
+    if_empty: IfEmpty | None = IfEmpty.NOTHING
 
 
 class Role(Record, frozen=True, kw_only=True):
@@ -167,6 +168,7 @@ class Role(Record, frozen=True, kw_only=True):
         PolicyIdentifiers(
             'Certificate policies: OIDs, or objects such as {"oid": "1.2.3", "cps": "https://…", "notice": "…"}.',
             value_format=Format.LINES,
+            if_empty=IfEmpty.NOTHING,
         ),
     ] = ()
     basic_constraints_valid_for_non_ca: Annotated[bool, Boolean("Add a basic constraints extension with CA:false.")] = (

@@ -8,7 +8,18 @@ from collections.abc import Mapping
 import msgspec
 from cryptography import x509
 
-from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Object, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    Base64,
+    Boolean,
+    Field,
+    HandlerContext,
+    IfEmpty,
+    Object,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
@@ -36,7 +47,7 @@ _ISSUER: Mapping[str, Field] = {
     "certificate": Text(
         "The CA certificate, in PEM.", bytes_max=encoding.PEM_BYTES_MAX, required=True, value_format=Format.MULTILINE
     ),
-    "ca_chain": Texts("The certificate and its parent CAs, each in PEM."),
+    "ca_chain": Texts("The certificate and its parent CAs, each in PEM.", if_empty=IfEmpty.NOTHING),
     "revocation_time": Timestamp("When the issuer was revoked, if ever."),
 }
 _CERTIFICATE: Mapping[str, Field] = {
@@ -49,7 +60,7 @@ _ACCOUNT: Mapping[str, Field] = {
     "jwk": Object("The account's public key.", required=True),
     "directory": _DIRECTORY,
     "status": Text("The account's status.", choices=(acme.VALID, acme.DEACTIVATED, acme.REVOKED), required=True),
-    "contact": Texts("The account's contact URLs."),
+    "contact": Texts("The account's contact URLs.", if_empty=IfEmpty.NOTHING),
     "terms_of_service_agreed": Boolean("Whether the client agreed to the terms of service.", default=False),
     "eab_id": Text("The id of the EAB key with which the account was created, if any."),
     "created_time": Timestamp("When the account was created."),

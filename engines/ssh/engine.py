@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Operation,
     OperationSpec,
@@ -71,7 +72,9 @@ class _Caseless(Text):
 
 
 _CERTIFICATE: Mapping[str, Field] = {
-    "valid_principals": Texts("The user names or host names for which the certificate is valid."),
+    "valid_principals": Texts(
+        "The user names or host names for which the certificate is valid.", if_empty=IfEmpty.EVERYTHING
+    ),
     "cert_type": Text("The certificate type. Defaults to user.", choices=(USER, HOST), null_value=NotNull()),
     "ttl": Duration("The validity period of the certificate.", default=0),
     "key_id": Text("The key id of the certificate, which sshd logs.", bytes_max=1024),

@@ -13,7 +13,17 @@ from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
+from holdfast.core.plugin import (
+    MALFORMED,
+    Field,
+    HandlerContext,
+    IfEmpty,
+    Integer,
+    NewLease,
+    Response,
+    StorageView,
+    Text,
+)
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.declared import Written, parameters, updated
 from holdfast.core.plugin.forms import Networks, contained
@@ -48,10 +58,19 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
     default_user: Annotated[str, CA_ROLE_FIELDS["default_user"]] = ""
     cidr_list: Annotated[
         tuple[str, ...],
-        CommaList("The networks of the servers for which passwords may be generated.", items=Networks("")),
+        CommaList(
+            "The networks of the servers for which passwords may be generated.",
+            items=Networks("", if_empty=IfEmpty.NOTHING),
+            if_empty=IfEmpty.NOTHING,
+        ),
     ] = ()
     exclude_cidr_list: Annotated[
-        tuple[str, ...], CommaList("Networks to exclude from cidr_list.", items=Networks(""))
+        tuple[str, ...],
+        CommaList(
+            "Networks to exclude from cidr_list.",
+            items=Networks("", if_empty=IfEmpty.NOTHING),
+            if_empty=IfEmpty.EVERYTHING,
+        ),
     ] = ()
     port: Annotated[
         int, Integer("The SSH port, which is returned to the client with the password.", maximum=65_535)

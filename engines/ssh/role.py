@@ -9,9 +9,11 @@ from typing import Annotated, Any
 
 import msgspec
 
+from holdfast.common.blank_lists import is_blank_list
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import Boolean, Caller, Duration, Field, Text, Texts
+from holdfast.core.plugin import Boolean, Caller, Duration, Field, IfEmpty, Text, Texts
 from holdfast.core.plugin.declared import Written, parameters, updated
+from holdfast.core.plugin.fields import BLANK
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.identity_templates import check_template, expand, expand_list
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
@@ -33,19 +35,21 @@ KEY_ID = "vault-{{token_display_name}}-{{public_key_hash}}"
 class CommaList(Texts):
     """A list that Vault stores as one string. `read` returns that string as written, and `effective` the items.
 
-    items: parses and validates the items.
+    items: parses and validates the items. `effective` applies it to stored text, so it must accept a blank list.
     """
 
     items: Texts = _ANY_TEXT
 
     def read(self, value: Any, name: str) -> Any:
+        if self.check_blank(value, name):
+            return value if isinstance(value, str) else ","
         items = self.items.read(value, name)
         if any("," in item for item in items):
             return items
         return value if isinstance(value, str) else ",".join(items)
 
     def effective(self, value: Any) -> Any:
-        return self.items.read(value, "")
+        return BLANK if self.keeps_blank and is_blank_list(value) else self.items.read(value, "")
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
@@ -55,7 +59,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
     allow_user_certificates: Annotated[bool, Boolean("Allow signing user certificates.")] = False
     allow_host_certificates: Annotated[bool, Boolean("Allow signing host certificates.")] = False
     allowed_users: Annotated[
-        tuple[str, ...], CommaList("The user names that certificates may contain. * allows all.")
+        tuple[str, ...],
+        CommaList("The user names that certificates may contain. * allows all.", if_empty=IfEmpty.NOTHING),
     ] = ()
     allowed_users_template: Annotated[
         bool, Boolean("Expand identity templates in allowed_users, such as {{identity.entity.name}}.")
@@ -65,7 +70,10 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
     ] = ""
     default_user_template: Annotated[bool, Boolean("Expand identity templates in default_user.")] = False
     allowed_domains: Annotated[
-        tuple[str, ...], CommaList("The domains that host certificates may contain. * allows all.", prominent=True)
+        tuple[str, ...],
+        CommaList(
+            "The domains that host certificates may contain. * allows all.", prominent=True, if_empty=IfEmpty.NOTHING
+        ),
     ] = ()
     allowed_domains_template: Annotated[bool, Boolean("Expand identity templates in allowed_domains.")] = False
     allow_bare_domains: Annotated[bool, Boolean("Allow the domains in allowed_domains themselves.")] = False
@@ -78,13 +86,18 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
         str, Text("The template for the key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}.")
     ] = ""
     allowed_critical_options: Annotated[
-        tuple[str, ...], CommaList("The critical options that requests may set. If empty, all are allowed.")
+        tuple[str, ...],
+        CommaList(
+            "The critical options that requests may set. If empty, all are allowed.",
+            if_empty=IfEmpty.EVERYTHING,
+            keeps_blank=True,
+        ),
     ] = ()
     default_critical_options: Annotated[
         dict[str, str], Metadata("The critical options for requests that set none.")
     ] = {}
     allowed_extensions: Annotated[
-        tuple[str, ...], CommaList("The extensions that requests may set. * allows all.")
+        tuple[str, ...], CommaList("The extensions that requests may set. * allows all.", if_empty=IfEmpty.NOTHING)
     ] = ()
     default_extensions: Annotated[
         dict[str, str], Metadata("The extensions for requests that set none, such as permit-pty.")

@@ -7,6 +7,7 @@ import msgspec
 from holdfast.core.plugin import (
     FeatureLevel,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -92,6 +93,7 @@ PATH = PathSpec(
                     "The OTP roles whose cidr_list and exclude_cidr_list are ignored.",
                     required=True,
                     refers_to=Reference("role", "roles"),
+                    if_empty=IfEmpty.NOTHING,
                 )
             },
         ),

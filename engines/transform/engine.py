@@ -13,6 +13,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -66,6 +67,7 @@ _ROLE: Mapping[str, Field] = {
         "The transformations that the role may use.",
         default=None,
         refers_to=Reference("transformation", "transformation"),
+        if_empty=IfEmpty.NOTHING,
     )
 }
 _TEMPLATE: Mapping[str, Field] = {
@@ -87,6 +89,7 @@ _COMMON: Mapping[str, Field] = {
         "The roles that may use the transformation. * matches any characters.",
         default=None,
         refers_to=Reference("role", "role", globs=True),
+        if_empty=IfEmpty.NOTHING,
     )
 }
 _KEYED: Mapping[str, Field] = {
@@ -99,6 +102,7 @@ _TEMPLATES: Mapping[str, Field] = {
         "The template as a list of one name, as Terraform sends it.",
         default=None,
         refers_to=Reference("template", "template"),
+        if_empty=IfEmpty.NOTHING,
     ),
 }
 _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
@@ -127,7 +131,10 @@ _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
         "convergent": Boolean("Produce the same token for the same value."),
         "max_ttl": Duration("The maximum TTL of a token."),
         "stores": Texts(
-            "The token store. Only builtin/internal is supported.", choices=("builtin/internal",), default=None
+            "The token store. Only builtin/internal is supported.",
+            choices=("builtin/internal",),
+            default=None,
+            if_empty=IfEmpty.NOTHING,
         ),
         **_COMMON,
         **_KEYED,

@@ -177,7 +177,7 @@ def _path_prefixes(filters: Filters) -> list[str] | None:
     """Return prefixes that cover the paths of all matches; None if the filters do not restrict the paths."""
     for filter_ in filters:
         values = [value for value in filter_.values if not value.startswith("!")]
-        if filter_.key == "name" and values and all(values):
+        if filter_.key == "name" and values and all(map(str.strip, values)):
             return [prefix for value in values for prefix in path_prefixes_of(value)]
     return None
 

@@ -9,7 +9,7 @@ from typing import Any
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import HandlerContext, IfEmpty, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
@@ -79,7 +79,10 @@ class _Tokens:
         parameters: Mapping[str, Field] = {
             "ttl": Duration("The join token's TTL. Default: one hour."),
             "node_id": Text("The only node id that may use the join token."),
-            "hosts": Hosts("The only host names and IP addresses that the node's certificate may include."),
+            "hosts": Hosts(
+                "The only host names and IP addresses that the node's certificate may include.",
+                if_empty=IfEmpty.EVERYTHING,
+            ),
             "voter": Boolean("Whether the node becomes a voter once it has caught up.", default=True),
             "share_keys": Boolean("Whether other members may send the root key to the node.", default=False),
         }

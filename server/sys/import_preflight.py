@@ -27,7 +27,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.outbound.caller import calling_for
-from holdfast.core.plugin import HandlerContext, Object, Operation, PathSpec, Response, Text, Texts
+from holdfast.core.plugin import HandlerContext, IfEmpty, Object, Operation, PathSpec, Response, Text, Texts
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.internal.catalog import Plugin
@@ -76,8 +76,8 @@ _PLUGIN = {
     "version": Text("The plugin's version."),
     "command": Text("The file's name in the plugin directory. If omitted, the entry in the catalog is used."),
     "sha256": Text("The file's SHA-256, in hexadecimal."),
-    "args": Texts("The plugin's arguments.", secret=True),
-    "env": Texts("The plugin's variables, each as NAME=VALUE.", secret=True),
+    "args": Texts("The plugin's arguments.", secret=True, if_empty=IfEmpty.NOTHING),
+    "env": Texts("The plugin's variables, each as NAME=VALUE.", secret=True, if_empty=IfEmpty.NOTHING),
 }
 
 

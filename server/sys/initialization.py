@@ -13,7 +13,7 @@ from functools import partial
 from holdfast.cluster.seal.initialize import Initialization, split_counts
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, Recipients, validate_recipients
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.core.plugin import Integer, Response, Text, Texts
+from holdfast.core.plugin import IfEmpty, Integer, Response, Text, Texts
 from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -29,13 +29,19 @@ INIT_FIELDS = {
         "OpenPGP public keys to encrypt the key shares to, one for each share.",
         distinct=False,
         value_format=Format.MULTILINE,
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "root_token_pgp_key": Text(
         "An OpenPGP public key to encrypt the root token to.", bytes_max=KEY_CHARS_MAX, value_format=Format.MULTILINE
     ),
     "recovery_shares": Integer("Replaces `secret_shares`, and returns the key shares as recovery keys.", default=0),
     "recovery_threshold": Integer("Replaces `secret_threshold` for recovery keys.", default=0),
-    "recovery_pgp_keys": Texts("Replaces `pgp_keys` for recovery keys.", distinct=False, value_format=Format.MULTILINE),
+    "recovery_pgp_keys": Texts(
+        "Replaces `pgp_keys` for recovery keys.",
+        distinct=False,
+        value_format=Format.MULTILINE,
+        if_empty=IfEmpty.EVERYTHING,
+    ),
 }
 
 _RECOVERY_WARNING = "the recovery keys are the cluster's only key shares: keep them, because they unseal it"

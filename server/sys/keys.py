@@ -27,6 +27,7 @@ from holdfast.core.plugin import (
     Boolean,
     Duration,
     HandlerContext,
+    IfEmpty,
     Integer,
     Operation,
     OperationSpec,
@@ -79,8 +80,11 @@ _REKEY = {
         "OpenPGP public keys to encrypt the key shares to, one for each share.",
         distinct=False,
         value_format=Format.MULTILINE,
+        if_empty=IfEmpty.EVERYTHING,
     ),
-    "age_recipients": Texts("age recipients to encrypt the key shares to, one for each share.", distinct=False),
+    "age_recipients": Texts(
+        "age recipients to encrypt the key shares to, one for each share.", distinct=False, if_empty=IfEmpty.EVERYTHING
+    ),
     "backup": Boolean("Store the key shares, encrypted to `pgp_keys`, at sys/rekey/backup.", default=False),
     "Backup": Boolean("The same as `backup`, as the `vault` command spells it.", default=False),
     "rotate_root_key": Boolean(

@@ -16,7 +16,17 @@ from holdfast.core.identity.mfa.methods import store
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, settings_of
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE, mount_table
-from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Texts
+from holdfast.core.plugin import (
+    Field,
+    HandlerContext,
+    IfEmpty,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Texts,
+)
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, ENTITY_ID, GROUP_ID, MFA_METHOD, Reference
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -29,24 +39,35 @@ _FIELDS: Mapping[str, Field] = {
         count_max=16,
         label="MFA methods",
         refers_to=replace(MFA_METHOD, accepts_name=False),
+        if_empty=IfEmpty.NOTHING,
     ),
     "auth_method_accessors": Texts(
         "Require MFA for logins to the auth mounts with these accessors.",
         default=None,
         count_max=_IDS_MAX,
         refers_to=AUTH_ACCESSOR,
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "auth_method_types": Texts(
         "Require MFA for logins to auth methods of these types.",
         default=None,
         count_max=_IDS_MAX,
         refers_to=Reference("auth method type", "/sys/plugins/catalog/auth"),
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "identity_group_ids": fields.Ids(
-        "Require MFA for members of these groups.", default=None, count_max=_IDS_MAX, refers_to=GROUP_ID
+        "Require MFA for members of these groups.",
+        default=None,
+        count_max=_IDS_MAX,
+        refers_to=GROUP_ID,
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "identity_entity_ids": fields.Ids(
-        "Require MFA for these entities.", default=None, count_max=_IDS_MAX, refers_to=ENTITY_ID
+        "Require MFA for these entities.",
+        default=None,
+        count_max=_IDS_MAX,
+        refers_to=ENTITY_ID,
+        if_empty=IfEmpty.EVERYTHING,
     ),
 }
 

@@ -20,6 +20,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Object,
     Operation,
     OperationSpec,
@@ -37,7 +38,9 @@ _KEY: Mapping[str, Field] = {
     "algorithm": Text("Algorithm of the signing keys.", choices=signing.ALGORITHMS, required=True),
     "rotation_period": Duration("Interval between key rotations.", required=True),
     "verification_ttl": Duration("How long a public key stays published after it is rotated out.", required=True),
-    "allowed_client_ids": Texts("Client IDs of the roles and clients that may use the key; * for all."),
+    "allowed_client_ids": Texts(
+        "Client IDs of the roles and clients that may use the key; * for all.", if_empty=IfEmpty.NOTHING
+    ),
     "next_rotation": UnixTime("Time of the next rotation.", required=True),
     "signing_key": Object("Private JWK that signs. Generated if omitted.", secret=True),
     "next_signing_key": Object("Private JWK that signs after the next rotation. Generated if omitted.", secret=True),

@@ -36,6 +36,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -73,7 +74,9 @@ _KEY: Mapping[str, Field] = {
     "verification_ttl": Duration(
         "The minimum time for which a public key stays published after it is rotated out. Defaults to 24 hours."
     ),
-    "allowed_client_ids": Texts("Client IDs of the roles and clients that may use the key; * for all.", default=None),
+    "allowed_client_ids": Texts(
+        "Client IDs of the roles and clients that may use the key; * for all.", default=None, if_empty=IfEmpty.NOTHING
+    ),
 }
 _ROTATE: Mapping[str, Field] = {
     "verification_ttl": Duration(
@@ -97,19 +100,26 @@ _SCOPE: Mapping[str, Field] = {
 }
 _ASSIGNMENT: Mapping[str, Field] = {
     "entity_ids": Texts(
-        "IDs of the assigned entities; * for all.", default=None, refers_to=replace(ENTITY_ID, built_in=("*",))
+        "IDs of the assigned entities; * for all.",
+        default=None,
+        refers_to=replace(ENTITY_ID, built_in=("*",)),
+        if_empty=IfEmpty.NOTHING,
     ),
     "group_ids": Texts(
-        "IDs of the assigned groups; * for all.", default=None, refers_to=replace(GROUP_ID, built_in=("*",))
+        "IDs of the assigned groups; * for all.",
+        default=None,
+        refers_to=replace(GROUP_ID, built_in=("*",)),
+        if_empty=IfEmpty.NOTHING,
     ),
 }
 CLIENT_FIELDS: Mapping[str, Field] = {
     "key": fields.Name("Name of the signing key.", refers_to=Reference("key", "oidc/key", built_in=("default",))),
-    "redirect_uris": Texts("Allowed redirect URIs.", default=None, value_format=Format.LINES),
+    "redirect_uris": Texts("Allowed redirect URIs.", default=None, value_format=Format.LINES, if_empty=IfEmpty.NOTHING),
     "assignments": fields.Names(
         "Assignments that define who may use the client; allow_all for everyone.",
         default=None,
         refers_to=Reference("assignment", "oidc/assignment", built_in=("allow_all",)),
+        if_empty=IfEmpty.NOTHING,
     ),
     "client_type": Text(
         "confidential (with a client secret) or public. Cannot be changed later.", choices=("confidential", "public")
@@ -119,9 +129,14 @@ CLIENT_FIELDS: Mapping[str, Field] = {
 }
 _PROVIDER: Mapping[str, Field] = {
     "issuer": _ISSUER,
-    "allowed_client_ids": Texts("Client IDs that may use the provider; * for all.", default=None),
+    "allowed_client_ids": Texts(
+        "Client IDs that may use the provider; * for all.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "scopes_supported": fields.Names(
-        "Names of the scopes that clients may request.", default=None, refers_to=Reference("scope", "oidc/scope")
+        "Names of the scopes that clients may request.",
+        default=None,
+        refers_to=Reference("scope", "oidc/scope"),
+        if_empty=IfEmpty.NOTHING,
     ),
     "keep_session": Boolean(
         "Keep a user's login in the browser for other applications, until a logout or 15 minutes without use."

@@ -11,7 +11,7 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.common import insecure
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Login, Text, TokenType
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, IfEmpty, Integer, Login, Text, TokenType
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Pairs, Stored, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
 from holdfast.proto.errors import InvalidArgument
@@ -52,7 +52,8 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         int, Duration("Issue periodic tokens: each renewal resets the TTL to this value, with no maximum TTL.")
     ] = 0
     token_policies: Annotated[
-        tuple[str, ...], Policies("Policies to attach to the issued tokens.", as_written=True, prominent=True)
+        tuple[str, ...],
+        Policies("Policies to attach to the issued tokens.", as_written=True, prominent=True, if_empty=IfEmpty.NOTHING),
     ] = ()
     token_no_default_policy: Annotated[
         bool, Boolean("Do not attach the default policy to the issued tokens.", label="Omit the default policy")

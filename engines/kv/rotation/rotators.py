@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Duration, Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin import Duration, Field, HandlerContext, IfEmpty, Response, StorageView, Text, Texts
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.needs import PSYCOPG, PYMYSQL
@@ -45,7 +45,9 @@ ROTATOR: Mapping[str, Field] = {
     ),
     "authorization": Text("For type http: the value of the Authorization header.", bytes_max=4096, secret=True),
     "timeout": Duration("For type http: the time limit of each step, at most 5 minutes.", default=TIMEOUT_S_DEFAULT),
-    "hosts": Texts('For database types: the hosts that secrets may name, such as "db-*.example.org".'),
+    "hosts": Texts(
+        'For database types: the hosts that secrets may name, such as "db-*.example.org".', if_empty=IfEmpty.NOTHING
+    ),
     "connection_url": Text(
         "For database types: the connection URL, in the format of the database engine.", bytes_max=2048
     ),

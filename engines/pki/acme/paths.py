@@ -14,6 +14,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -43,11 +44,13 @@ CONFIG: Mapping[str, Field] = {
         "The issuers that ACME may use, by id or name. * allows all.",
         default=None,
         refers_to=replace(ISSUER_REFERENCE, built_in=("*", "default")),
+        if_empty=IfEmpty.NOTHING,
     ),
     "allowed_roles": Texts(
         "The roles that ACME may use. * allows all, and also the directory without a role.",
         default=None,
         refers_to=Reference("role", "roles", built_in=("*",)),
+        if_empty=IfEmpty.NOTHING,
     ),
     "allow_role_ext_key_usage": Boolean("Use the role's extended key usages instead of only server authentication."),
     "default_directory_policy": Text(

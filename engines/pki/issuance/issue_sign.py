@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin import Field, HandlerContext, IfEmpty, Response, StorageView, Text, Texts
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.internal.context import run_without_thread
@@ -58,9 +58,13 @@ SIGN_VERBATIM: Mapping[str, Field] = {
     **VALIDITY_FIELDS,
     **FORMAT,
     # null keeps the default. In Vault it removes the extension, which allows every usage.
-    "key_usage": Texts("The key usages, unless the CSR has its own.", default=VERBATIM.key_usage),
-    "ext_key_usage": Texts("The extended key usages, unless the CSR has its own."),
-    "ext_key_usage_oids": Texts("Additional extended key usages as OIDs, unless the CSR has its own."),
+    "key_usage": Texts(
+        "The key usages, unless the CSR has its own.", default=VERBATIM.key_usage, if_empty=IfEmpty.NOTHING
+    ),
+    "ext_key_usage": Texts("The extended key usages, unless the CSR has its own.", if_empty=IfEmpty.NOTHING),
+    "ext_key_usage_oids": Texts(
+        "Additional extended key usages as OIDs, unless the CSR has its own.", if_empty=IfEmpty.NOTHING
+    ),
     "signature_bits": ROLE_FIELDS["signature_bits"],
     "use_pss": ROLE_FIELDS["use_pss"],
 }

@@ -9,7 +9,7 @@ from typing import Any
 
 from cryptography import x509
 
-from holdfast.core.plugin import Field, Texts
+from holdfast.core.plugin import Field, IfEmpty, Texts
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of, is_allowed
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki.issuance.name_validation import to_idna
@@ -26,7 +26,9 @@ _TYPES: Mapping[str, tuple[Any, str]] = {
 }
 
 FIELDS: Mapping[str, Field] = {
-    f"{prefix}_{suffix}": Texts(f"Name constraint: the {noun} for which the CA {verb} issue certificates.")
+    f"{prefix}_{suffix}": Texts(
+        f"Name constraint: the {noun} for which the CA {verb} issue certificates.", if_empty=IfEmpty.EVERYTHING
+    )
     for prefix, verb in (("permitted", "may"), ("excluded", "must not"))
     for suffix, (_, noun) in _TYPES.items()
 }

@@ -14,7 +14,7 @@ import idna
 import msgspec
 from cryptography import x509
 
-from holdfast.core.plugin import Boolean, Caller, Field, Text, Texts
+from holdfast.core.plugin import Boolean, Caller, Field, IfEmpty, Text, Texts
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.identity_templates import check_template, expand
 from holdfast.engines.pki.role import SUBJECT, Role
@@ -23,13 +23,13 @@ from holdfast.proto.errors import InvalidArgument
 
 NAME_FIELDS: Mapping[str, Field] = {
     "common_name": Text("The common name: the host name or email address that the certificate is for."),
-    "alt_names": Texts("DNS and email subject alternative names."),
-    "ip_sans": Texts("IP subject alternative names."),
-    "uri_sans": Texts("URI subject alternative names."),
-    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT."),
+    "alt_names": Texts("DNS and email subject alternative names.", if_empty=IfEmpty.NOTHING),
+    "ip_sans": Texts("IP subject alternative names.", if_empty=IfEmpty.NOTHING),
+    "uri_sans": Texts("URI subject alternative names.", if_empty=IfEmpty.NOTHING),
+    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT.", if_empty=IfEmpty.NOTHING),
     "exclude_cn_from_sans": Boolean("Do not add the common name to the subject alternative names.", default=False),
     "serial_number": Text("The serialNumber attribute of the subject, such as a device's serial number."),
-    "user_ids": Texts("The userID attributes of the subject."),
+    "user_ids": Texts("The userID attributes of the subject.", if_empty=IfEmpty.NOTHING),
 }
 
 _LABEL = r"[a-z0-9]([a-z0-9_-]*[a-z0-9])?"

@@ -8,7 +8,18 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
-from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    Boolean,
+    Duration,
+    Field,
+    HandlerContext,
+    IfEmpty,
+    Integer,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
@@ -70,7 +81,9 @@ _LIMITS: Mapping[str, Field] = {
         null_value=0,
     ),
     **name_constraints.FIELDS,
-    "key_usage": Texts("Key usages in addition to CertSign and CRLSign, such as DigitalSignature."),
+    "key_usage": Texts(
+        "Key usages in addition to CertSign and CRLSign, such as DigitalSignature.", if_empty=IfEmpty.NOTHING
+    ),
     "not_before_duration": Duration("How far to backdate the certificate's notBefore.", default=30),
 }
 _SUBJECT: Mapping[str, Field] = {
@@ -87,7 +100,7 @@ REQUEST: Mapping[str, Field] = {
     **_KEY,
     **FORMAT,
     "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
-    "key_usage": Texts("The key usages that the CSR requests, such as CertSign and CRLSign."),
+    "key_usage": Texts("The key usages that the CSR requests, such as CertSign and CRLSign.", if_empty=IfEmpty.NOTHING),
     **dict.fromkeys(("ttl", "not_before_duration"), Duration("Has no effect: a CSR has no validity period.")),
     "not_after": Text("Has no effect: a CSR has no validity period.", value_format=Format.TIME),
 }

@@ -15,6 +15,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     Response,
     StorageView,
@@ -47,7 +48,9 @@ KEY_SETTINGS: Mapping[str, Field] = {
     "key_name": NAME,
     "enabled": Boolean("Whether the key signs certificates and CSRs."),
 }
-URL_FIELDS: Mapping[str, Field] = {name: Texts(f"The URLs of the {name.replace('_', ' ')}.") for name in URLS}
+URL_FIELDS: Mapping[str, Field] = {
+    name: Texts(f"The URLs of the {name.replace('_', ' ')}.", if_empty=IfEmpty.NOTHING) for name in URLS
+}
 BUNDLE: Mapping[str, Field] = {
     "pem_bundle": Text(
         "Certificates and private keys, in PEM.",
@@ -81,16 +84,18 @@ UPDATE_FIELDS: Mapping[str, Field] = {
         " ECDSAWithSHA384. If empty, it is selected from the issuer's key. OCSP responses never use PSS.",
         default=None,
     ),
-    "usage": Texts("The allowed usages of the issuer.", choices=USAGES, default=None),
+    "usage": Texts("The allowed usages of the issuer.", choices=USAGES, default=None, if_empty=IfEmpty.NOTHING),
     "manual_chain": Texts(
         "The issuer's CA chain, starting with the issuer itself or `self`. If empty, the chain is built automatically.",
         default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
     **{
         name: Texts(
             f"The issuer's own URLs of the {name.replace('_', ' ')}, overriding config/urls.",
             default=None,
             distinct=False,
+            if_empty=IfEmpty.NOTHING,
         )
         for name in URLS
     },

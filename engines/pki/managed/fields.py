@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Field, Integer, Text, Texts
+from holdfast.core.plugin import Boolean, Field, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.soft_delete import Rules
 from holdfast.core.plugin.helpers.times import rfc3339
@@ -38,10 +38,10 @@ POLICY: Mapping[str, Field] = {
         default=None,
     ),
     "subject": Text("The subject, such as CN=www.example.com, O=Example.", default=None),
-    "alt_names": Texts("DNS and email subject alternative names.", default=None),
-    "ip_sans": Texts("IP subject alternative names.", default=None),
-    "uri_sans": Texts("URI subject alternative names.", default=None),
-    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT.", default=None),
+    "alt_names": Texts("DNS and email subject alternative names.", default=None, if_empty=IfEmpty.NOTHING),
+    "ip_sans": Texts("IP subject alternative names.", default=None, if_empty=IfEmpty.NOTHING),
+    "uri_sans": Texts("URI subject alternative names.", default=None, if_empty=IfEmpty.NOTHING),
+    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT.", default=None, if_empty=IfEmpty.NOTHING),
     "key_type": Text("The type of the key.", choices=("rsa", "ec"), default=None),
     "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", maximum=BITS_MAX),
     "reuse_key": Boolean("Reuse the key for the next version."),
@@ -52,9 +52,13 @@ POLICY: Mapping[str, Field] = {
     ),
     "months": Integer("The validity period of a version, in months.", minimum=1, maximum=MONTHS_MAX),
     "key_usage": Texts(
-        "The key usages of a self-signed certificate. Otherwise the role determines them.", default=None
+        "The key usages of a self-signed certificate. Otherwise the role determines them.",
+        default=None,
+        if_empty=IfEmpty.NOTHING,
     ),
-    "purposes": Texts("The extended key usages of a self-signed certificate, as OIDs.", default=None),
+    "purposes": Texts(
+        "The extended key usages of a self-signed certificate, as OIDs.", default=None, if_empty=IfEmpty.NOTHING
+    ),
     "renewed_days_before": Integer("Renew the certificate this many days before it expires.", maximum=36_500),
     "renewed_at_percent": Integer(
         "Renew the certificate after this percentage of its lifetime, instead of renewed_days_before.", maximum=99

@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Integer,
     Response,
     StorageView,
@@ -86,7 +87,9 @@ _CRL: Mapping[str, Field] = {
 }
 RESIGN: Mapping[str, Field] = {
     "crls": Texts(
-        "The CRLs to combine, in PEM. The issuer's key must have signed each CRL.", value_format=Format.MULTILINE
+        "The CRLs to combine, in PEM. The issuer's key must have signed each CRL.",
+        value_format=Format.MULTILINE,
+        if_empty=IfEmpty.NOTHING,
     ),
     **_CRL,
 }

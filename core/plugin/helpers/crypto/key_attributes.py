@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.plugin import IfEmpty
 from holdfast.core.plugin.fields import Boolean, Field, Integer, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.presentation import Format
@@ -35,7 +36,9 @@ MEMBERS: Mapping[str, Field] = {
         maximum=_LATEST_UNIX_S,
         value_format=Format.UNIX_TIME,
     ),
-    "operations": Texts("Operations that the version may be used for. Defaults to all.", choices=OPERATIONS),
+    "operations": Texts(
+        "Operations that the version may be used for. Defaults to all.", choices=OPERATIONS, if_empty=IfEmpty.EVERYTHING
+    ),
     "tags": Metadata("Custom tags, as string key-value pairs.", count_max=15, key_bytes_max=512, value_bytes_max=512),
 }
 
