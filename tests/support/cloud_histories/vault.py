@@ -6,14 +6,14 @@ import json
 import re
 import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 from support.cloud_histories.product import Reply
 from support.fakes.google_cloud import GoogleCloud
-from support.fakes.stub_http_server import stub_http_server
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.network.connect_proxy import connect_proxy
 from support.servers.vault_server import TOKEN, VaultServer, vault_server
 
@@ -79,16 +79,25 @@ class Vault:
 
 
 @contextmanager
-def start_vault(directory: Path) -> Iterator[Vault]:
-    """Run a server that trusts only the mock's certificate."""
+def proxy_to_google(directory: Path, serve: Callable[[ReceivedRequest], tuple[int, bytes]]) -> Iterator[dict[str, str]]:
+    """Yield the variables with which Vault reaches a mock under Google's names, and trusts only its certificate."""
     ca = create_ca(directory, "google")
     files = issue_node(directory, "google", _HOSTS)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(files.cert_file, files.key_file)
+    with (
+        stub_http_server(serve, "application/json", tls=tls) as url,
+        connect_proxy({f"{host}:443": int(url.rpartition(":")[2]) for host in _HOSTS}) as proxy,
+    ):
+        yield {"HTTPS_PROXY": proxy.url, "SSL_CERT_FILE": str(ca.cert_file)}
+
+
+@contextmanager
+def start_vault(directory: Path) -> Iterator[Vault]:
+    """Run a server that reaches the mock of Google Cloud."""
     vault = Vault()
     with (
-        stub_http_server(lambda request: vault.google.serve(request), "application/json", tls=tls) as url,
-        connect_proxy({f"{host}:443": int(url.rpartition(":")[2]) for host in _HOSTS}) as proxy,
-        vault_server(variables={"HTTPS_PROXY": proxy.url, "SSL_CERT_FILE": str(ca.cert_file)}) as vault.server,
+        proxy_to_google(directory, lambda request: vault.google.serve(request)) as variables,
+        vault_server(variables=variables) as vault.server,
     ):
         yield vault

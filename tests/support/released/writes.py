@@ -13,7 +13,7 @@ from support.differential import read_back
 from support.processes.running import eventually, running_cluster
 from support.pytest_plugins.modes import SETTING
 from support.released import install
-from support.vault.openapi import CAPTURE, Json, Operation, operations
+from support.vault.openapi import CAPTURE, Json, Operation, operations, simplify_schema
 from support.vault.vault_snapshots import Api
 
 
@@ -101,18 +101,8 @@ class NodePair:
             path = f"{cases.mount}/{own.path}" if own.path else route
             if not own.keep:
                 self.send("DELETE", path)
-            bodies = read_back.sample_writes(own, name, _simplified(self._routes.writes[route].parameters[name]))
+            bodies = read_back.sample_writes(own, name, simplify_schema(self._routes.writes[route].parameters[name]))
             yield Write(Parameter(route, name), path, f"{cases.mount}/{own.read}" if own.read else path, bodies)
-
-
-def _simplified(schema: Json) -> Json:
-    """Return a schema with one type, like Vault's."""
-    types = schema.get("type", "string")
-    if isinstance(types, str):
-        return schema
-    if {"integer", "string"} <= set(types) or "number" in types:
-        return schema | {"type": "integer", "format": "duration"}
-    return schema | {"type": next((name for name in ("object", "array") if name in types), types[0])}
 
 
 @contextlib.contextmanager

@@ -1,6 +1,7 @@
 """A real Vault dev server on loopback, with an empty home directory."""
 
 import contextlib
+import json
 import os
 import re
 import signal
@@ -50,9 +51,15 @@ def vault_command() -> str:
 
 @contextlib.contextmanager
 def vault_server(
-    plugin_directory: Path | None = None, command: str = "", variables: Mapping[str, str] | None = None
+    plugin_directory: Path | None = None,
+    command: str = "",
+    variables: Mapping[str, str] | None = None,
+    configuration: Mapping[str, object] | None = None,
 ) -> Iterator[VaultServer]:
-    """Run a server until the block ends. command: the binary of another version. variables: for its environment."""
+    """Run a server until the block ends.
+
+    command: the binary of another version. variables: for its environment. configuration: added to the dev server's.
+    """
     (port,) = free_ports(1)
     # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
     address = f"127.82.{port // 256}.{port % 256}:{port}"
@@ -70,6 +77,9 @@ def vault_server(
         environment |= variables or {}
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={address}", "-dev-no-store-token"]
         flags += [f"-dev-plugin-dir={plugin_directory}"] if plugin_directory else []
+        if configuration:
+            Path(home, "vault.json").write_text(json.dumps(configuration))
+            flags.append("-config=vault.json")
         process = subprocess.Popen(
             [command or vault_command(), "server", *flags],
             env=environment,

@@ -62,6 +62,16 @@ def operations(document: Json) -> Iterator[Operation]:
             yield Operation(verb, path.strip("/"), parameters, free_form, greedy, lists_only, is_public)
 
 
+def simplify_schema(schema: Json) -> Json:
+    """Return a schema with one type, like Vault's."""
+    types = schema.get("type", "string")
+    if isinstance(types, str):
+        return schema
+    if {"integer", "string"} <= set(types) or "number" in types:
+        return schema | {"type": "integer", "format": "duration"}
+    return schema | {"type": next((name for name in ("object", "array") if name in types), types[0])}
+
+
 def both_documents(node: Node) -> tuple[list[Operation], list[Operation]]:
     """Mount every engine and auth method in both products. Return Holdfast's operations and Vault's."""
     catalog = node.read("sys/plugins/catalog")

@@ -1,55 +1,18 @@
 """GitHub logins, against a mock of GitHub's API."""
 
 import json
-import zlib
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
+from support.fakes.github import ACME, OTHER, GitHub
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
 
 from holdfast.auth.github import GithubMethod, member
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
-
-ACME, OTHER = {"login": "Acme", "id": 7}, {"login": "other", "id": 8}
-
-
-class GitHub:
-    """people: login, organisations and teams by token."""
-
-    url: str
-    error: tuple[int, bytes] | None = None
-
-    def __init__(self) -> None:
-        dev, ops = {"name": "Dev Team", "slug": "dev-team"}, {"name": "ops", "slug": "ops"}
-        self.people: dict[str, tuple[str, list[Any], list[Any]]] = {
-            "ghp_ada": ("Ada", [ACME], [{**dev, "organization": ACME}, {**ops, "organization": OTHER}]),
-            "ghp_eve": ("eve", [OTHER], [{**ops, "organization": OTHER}]),
-        }
-
-    def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
-        if self.error:
-            return self.error
-        path, _, query = asked.path.partition("?")
-        if path.startswith("/orgs/"):
-            found = [one for one in (ACME, OTHER) if one["login"] == path.removeprefix("/orgs/")]
-            return (200, json.dumps(found[0]).encode()) if found else (404, b"{}")
-        person = self.people.get(asked.headers.get("Authorization", "").removeprefix("Bearer "))
-        if person is None:
-            return 401, b"{}"
-        login, organizations, teams = person
-        said = {
-            "/user": {"login": login, "id": zlib.crc32(asked.headers["Authorization"].encode())},
-            "/user/orgs": organizations,
-            "/user/teams": teams,
-        }[path]
-        if isinstance(said, list):
-            page = int(query.rpartition("page=")[2])
-            said = said[(page - 1) * 100 : page * 100]
-        return 200, json.dumps(said).encode()
 
 
 @pytest.fixture
