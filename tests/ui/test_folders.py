@@ -1,6 +1,7 @@
 """Exporting, importing, deleting, undeleting and destroying whole folders."""
 
 import json
+import re
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -286,3 +287,57 @@ def test_export_pages_through_a_large_folder(ui: Ui, api: Api) -> None:
         api.write("whole/import", {"secrets": secrets})
     ui.open("/secrets/whole/large/?view=export")
     assert list(json.loads(export(ui)[1])) == names
+
+
+def repeat_input(ui: Ui, button: Locator, way: str, settled: Locator) -> None:
+    """Activate a button, and repeat that input in the same place once its result has appeared."""
+    if way == "Enter":
+        button.press("Enter")
+        expect(settled).to_be_visible()
+        ui.page.keyboard.press("Enter")
+    else:
+        button.click()
+        expect(settled).to_be_visible()
+        ui.page.mouse.down()
+        ui.page.mouse.up()
+    expect(ui.page.locator('[aria-busy="true"]')).to_have_count(0)
+
+
+@pytest.mark.parametrize("way", ["click", "Enter"])
+@pytest.mark.parametrize("view", ["delete", "import", "move"])
+def test_repeated_input_on_preview_confirms_nothing(ui: Ui, api: Api, view: str, way: str) -> None:
+    folder = f"twice-{view}-{way}"
+    put(api, f"{folder}/a", key="stored")
+    page = ui.open(f"/secrets/whole/{folder}/" + ("" if view == "move" else f"?view={view}"))
+    if view == "import":
+        file = {"name": "a.json", "mimeType": "", "buffer": b'{"a": {"key": "imported"}}'}
+        page.get_by_label("JSON or YAML file").set_input_files(file)
+    elif view == "move":
+        ui.click("Move or copy")
+        ui.fill("Destination", f"whole/{folder}-moved/")
+    preview = page.get_by_role("table", name=re.compile("Preview|Results"))
+    repeat_input(ui, page.get_by_role("button", name="Preview"), way, preview)
+    assert get(api, f"{folder}/a") == {"key": "stored"}
+    ui.expect_text("in the root namespace")
+
+
+def test_repeated_input_does_not_confirm_a_dialog(ui: Ui, api: Api) -> None:
+    put(api, "dialog", key="stored")
+    page = ui.open("/secrets/whole/dialog")
+    opener = page.get_by_role("button", name="Delete", exact=True)
+    repeat_input(ui, opener, "Enter", page.get_by_role("dialog"))
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    assert get(api, "dialog") == {"key": "stored"}
+
+    opener.click()
+    page.get_by_role("dialog").locator("[type=submit]").hover()
+    page.mouse.down(click_count=2)  # the second half of a double click, as if the dialog had opened under the pointer
+    page.mouse.up(click_count=2)
+    expect(page.locator('[aria-busy="true"]')).to_have_count(0)
+    expect(page.get_by_role("dialog")).to_be_visible()
+    assert get(api, "dialog") == {"key": "stored"}
+
+
+def test_import_into_an_api_path_shows_the_short_path(ui: Ui) -> None:
+    page = ui.open("/secrets/whole/data/app/?view=import")
+    expect(page.get_by_role("link", name="whole/app/", exact=True)).to_be_visible()

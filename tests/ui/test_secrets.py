@@ -507,8 +507,11 @@ def test_copy_secret_and_move_folder_with_preview(ui: Ui, api: Api) -> None:
     ui.click("Preview")
     ui.expect_text("2 secrets will be moved, 1 cannot")
     ui.check("move")
+    with ui.page.expect_response("**/sys/kv/move"):
+        ui.page.get_by_label("Destination").press("Enter")  # this only repeats the preview
     assert get(api, "from/a")
-    ui.page.get_by_label("Destination").press("Enter")
+    expect(ui.page.get_by_role("button", name="Preview")).to_have_attribute("aria-busy", "false")
+    ui.page.get_by_role("button", name="Move", exact=True).last.click()
     ui.expect_text("2 secrets moved, 1 failed")
     assert [get(api, f"to/{name}")["origin"] for name in ("deep/b", "blocked")] == ["from/deep/b", "to/blocked"]
     ui.click("Done")

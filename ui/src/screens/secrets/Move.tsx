@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { api, messageOf } from "../../api/client";
-import { href, navigate } from "../../app/router";
+import { describeNamespace, href, navigate } from "../../app/router";
 import { Alert, Badge, Button, Card, Dialog, Empty, Form, Segmented, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
 import { titleOf } from "./crumbs";
@@ -31,6 +31,7 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
   const action = copyOnly ? "Copy" : chosen;
   const [text, setText] = useState(source);
   const [run, setRun] = useState<{ request: string; preview: boolean; done: boolean; results: Result[] }>();
+  const [busy, setBusy] = useState(false);
   const closed = useRef(false);
   useEffect(
     () => () => {
@@ -43,12 +44,12 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
   const destination = folder && !isFolder(typed) ? `${typed}/` : typed;
   const request = `${action} ${destination}`;
   const shown = run?.request === request ? run : undefined;
-  const preview = folder && (!shown || (shown.preview && !shown.done));
   const verb = action === "Move" ? "moved" : "copied";
 
-  const submit = async () => {
+  const submit = async (preview: boolean) => {
     let results: Result[] = [];
     let after = "";
+    setBusy(true);
     try {
       do {
         const page = await api.write<{ results: Result[]; next: string }>(`sys/kv/${action.toLowerCase()}`, {
@@ -64,6 +65,7 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
     } catch (error) {
       throw new Error(withPaths(messageOf(error), { source, destination }));
     } finally {
+      setBusy(false);
       if (!preview) announceChange();
     }
     if (preview || closed.current || results.some((result) => result.status === "failed")) return;
@@ -75,13 +77,16 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
 
   const failed = shown?.results.filter((result) => result.status === "failed") ?? [];
   const succeeded = (shown?.results.length ?? 0) - failed.length;
+  const isStarted = shown && !shown.preview;
+  const label = isStarted ? "Resume" : action;
+  const close = <Button onClick={onClose}>{isStarted ? "Done" : "Cancel"}</Button>;
   return (
     <Dialog title={`${copyOnly ? "Copy" : "Move or copy"} ${titleOf(item)}`} wide={folder} onClose={onClose}>
       <Form
-        onSubmit={submit}
-        submitLabel={preview ? "Preview" : shown && !shown.preview ? "Resume" : action}
-        disabled={destination === source || (shown?.preview && shown.done && !succeeded)}
-        actions={<Button onClick={onClose}>{shown && !shown.preview ? "Done" : "Cancel"}</Button>}
+        onSubmit={() => (busy ? undefined : submit(folder))}
+        submitLabel={folder ? "Preview" : label}
+        disabled={destination === source}
+        actions={!(folder && shown) && close}
       >
         {!copyOnly && (
           <div>
@@ -105,7 +110,14 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
         {action === "Move" && (
           <Alert tone="warning">Applications and policies that use the old path must be updated.</Alert>
         )}
-        {shown && folder && (
+      </Form>
+      {shown && folder && (
+        <Form
+          onSubmit={() => (busy ? undefined : submit(false))}
+          submitLabel={label}
+          disabled={shown.preview && !(shown.done && succeeded)}
+          actions={close}
+        >
           <Card
             flush
             title={`${formatCount(succeeded, "secret")} ${shown.preview ? `will be ${verb}` : verb}${failed.length ? `, ${failed.length} ${shown.preview ? "cannot" : "failed"}` : ""}${shown.done ? "" : " so far"}`}
@@ -137,8 +149,11 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
               />
             </div>
           </Card>
-        )}
-      </Form>
+          <p>
+            Both folders are in <strong>{describeNamespace()}</strong>.
+          </p>
+        </Form>
+      )}
     </Dialog>
   );
 }

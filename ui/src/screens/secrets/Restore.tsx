@@ -2,7 +2,7 @@
 import { CircleCheck } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Envelope, request, withinSession } from "../../api/client";
-import { currentNamespace, Link, setQuery, useLocation } from "../../app/router";
+import { currentNamespace, describeNamespace, Link, setQuery, useLocation } from "../../app/router";
 import { Alert, Badge, Card, Checkbox, Empty, Form, Page, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
 
@@ -296,6 +296,9 @@ function Confirmation({ outcome, onConfirm }: { outcome: Outcome; onConfirm: (pr
       submitLabel={`Restore ${formatCount(changed.length, "secret")}`}
       disabled={pruned.length > 0 && !prune}
     >
+      <p>
+        This changes secrets in <strong>{describeNamespace()}</strong>.
+      </p>
       {pruned.length > 0 && (
         <Checkbox
           label={`Permanently remove the oldest data of ${formatCount(pruned.length, "secret")}`}

@@ -55,6 +55,8 @@ export interface Listing {
 
 const LIST_LIMIT = 10_000;
 const QUERY_BYTES_MAX = 3000;
+/** The server accepts 100, and `readSummaries` adds one. */
+const NAMES_PER_REQUEST = 99;
 
 /** Counts the changes that this tab has made. Screens reload when it increases. */
 export const changes = new Store(0);
@@ -135,7 +137,8 @@ export interface Summary extends Pick<Metadata, "id" | "deleted_time" | "descrip
 export async function readSummaries(folder: Item, names: string[], signal: AbortSignal): Promise<Summary[]> {
   const summaries: Summary[] = [];
   for (const batch of batchesOf(names)) {
-    const query = { list: true, details: true, names: batch };
+    // The server would split and trim a single name, and reject only blank ones. It ignores the added folder.
+    const query = { list: true, details: true, names: [...batch, "/"] };
     summaries.push(...(await api.read<{ secrets: Summary[] }>(apiPath(folder, "metadata"), { query, signal })).secrets);
   }
   return summaries;
@@ -145,7 +148,7 @@ function* batchesOf(names: string[]): Generator<string[]> {
   let batch: string[] = [];
   for (const name of names) {
     batch.push(name);
-    if (encodeURIComponent(batch.join()).length < QUERY_BYTES_MAX) continue;
+    if (batch.length < NAMES_PER_REQUEST && encodeURIComponent(batch.join()).length < QUERY_BYTES_MAX) continue;
     yield batch;
     batch = [];
   }

@@ -1,10 +1,11 @@
 /** The progress, preview and result of a job on a folder. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { useUnsavedWarning } from "../../../app/router";
+import { messageOf } from "../../../api/client";
+import { describeNamespace, useUnsavedWarning } from "../../../app/router";
 import { Alert, Badge, Button, Card, Empty, Form, Table, TextField, type Tone, toast } from "../../../components";
 import { formatCount } from "../../../lib/format";
-import { announceChange } from "../kv";
+import { announceChange, fullPath, type Item } from "../kv";
 import { Job, type Outcome, type Progress } from "./job";
 
 const PROGRESS_INTERVAL_MS = 100;
@@ -97,6 +98,7 @@ export function Outcomes({ title, outcomes }: { title: string; outcomes: Outcome
 }
 
 interface PlanProps {
+  folder: Item;
   /** The values of the fields. A preview is shown only while they are those that it was made with. */
   inputs: unknown[];
   plan: (job: Job) => Promise<Outcome[]>;
@@ -109,9 +111,14 @@ interface PlanProps {
   children: ComponentChildren;
 }
 
-/** Previews changes, and then makes exactly those. */
-export function PlanForm({ inputs, plan, verb, danger, typed, children }: PlanProps) {
-  const { run, progress } = useJob();
+/**
+ * Previews changes, and then makes exactly those. The confirmation is a second form below the preview, so a click or a
+ * key press that is meant for "Preview" never reaches it.
+ */
+export function PlanForm({ folder, inputs, plan, verb, danger, typed, children }: PlanProps) {
+  const previewing = useJob();
+  const applying = useJob();
+  const [error, setError] = useState("");
   const [state, setState] = useState<{ inputs: unknown[]; outcomes: Outcome[]; applied?: boolean }>();
   const [text, setText] = useState("");
   const shown = state?.inputs.every((input, index) => input === inputs[index]) ? state : undefined;
@@ -120,12 +127,14 @@ export function PlanForm({ inputs, plan, verb, danger, typed, children }: PlanPr
   const preview = async () => {
     setState(undefined);
     setText("");
-    setState({ inputs, outcomes: await run(plan) });
+    setError("");
+    setState({ inputs, outcomes: await previewing.run(plan) });
   };
   const apply = async () => {
     const results = new Map<string, Outcome>();
+    setError("");
     try {
-      await run((job) =>
+      await applying.run((job) =>
         job.run(
           "Applying",
           pending,
@@ -133,34 +142,45 @@ export function PlanForm({ inputs, plan, verb, danger, typed, children }: PlanPr
           (outcome) => results.set(outcome.name, outcome),
         ),
       );
+    } catch (failure) {
+      setError(messageOf(failure)); // the form is removed if nothing remains to do
     } finally {
       const outcomes = shown?.outcomes.map((outcome) => results.get(outcome.name) ?? outcome) ?? [];
       setState({ inputs, outcomes, applied: true });
       announceChange();
     }
   };
-  const again = !progress && <Button onClick={() => setState(undefined)}>Cancel</Button>;
+  const action = `${verb} ${formatCount(pending.length, "secret")}`;
   return (
     <>
       <Card>
-        <Form
-          onSubmit={pending.length ? apply : preview}
-          submitLabel={pending.length ? `${verb} ${formatCount(pending.length, "secret")}` : "Preview"}
-          danger={danger && pending.length > 0}
-          disabled={pending.length > 0 && Boolean(typed) && text !== typed}
-          actions={pending.length > 0 && again}
-        >
-          <div class="stack" inert={Boolean(progress)}>
+        <Form onSubmit={preview} submitLabel="Preview" disabled={Boolean(applying.progress)}>
+          <div class="stack" inert={Boolean(previewing.progress || applying.progress)}>
             {children}
-            {typed && pending.length > 0 && (
-              <TextField label={`Type ${typed} to confirm`} value={text} onChange={setText} mono />
-            )}
           </div>
-          {progress}
+          {previewing.progress}
         </Form>
       </Card>
       {shown && (
         <Outcomes key={shown.outcomes} title={shown.applied ? "Result" : "Preview"} outcomes={shown.outcomes} />
+      )}
+      {shown && error && <Alert tone="danger">{error}</Alert>}
+      {pending.length > 0 && (
+        <Card>
+          <Form
+            onSubmit={apply}
+            submitLabel={action}
+            danger={danger}
+            disabled={Boolean(typed) && text !== typed}
+            onCancel={applying.progress ? undefined : () => setState(undefined)}
+          >
+            <p>
+              {action} below <code>{fullPath(folder)}</code> in <strong>{describeNamespace()}</strong>?
+            </p>
+            {typed && <TextField label={`Type ${typed} to confirm`} value={text} onChange={setText} mono />}
+            {applying.progress}
+          </Form>
+        </Card>
       )}
     </>
   );

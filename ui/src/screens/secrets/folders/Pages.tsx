@@ -6,6 +6,7 @@ import { crumbsOf, titleOf } from "../crumbs";
 import { decodeFile, FORMATS, formatOfName } from "../files";
 import { type FolderFormat, parseFolder } from "../files/folder";
 import { fullPath, type Item, urlOf } from "../kv";
+import { ShortPathHint } from "../ShortPathHint";
 import { planDelete, planDestroy, planUndelete } from "./deleting";
 import { exportFolder } from "./exporting";
 import { planImport } from "./importing";
@@ -70,7 +71,8 @@ export function ImportFolder({ folder }: { folder: Item }) {
   };
   return (
     <Page title={`Import into ${titleOf(folder)}`} crumbs={crumbsOf(folder, true)}>
-      <PlanForm inputs={[file, overwrite]} plan={plan} verb="Import" danger={overwrite}>
+      <ShortPathHint item={folder} />
+      <PlanForm folder={folder} inputs={[file, overwrite]} plan={plan} verb="Import" danger={overwrite}>
         <p>
           Each secret in the file replaces the one with its path below <code>{fullPath(folder)}</code>. Other secrets
           stay. The preview reads the stored values, and writes nothing.
@@ -110,7 +112,7 @@ export function DeleteFolder({ folder, view }: { folder: Item; view: Removal }) 
   const verb = REMOVALS[action];
   const path = fullPath(folder);
   const tabs = Object.entries(REMOVALS).map(([name, label]) => ({ label, to: urlOf(folder), query: { view: name } }));
-  const form = { verb, inputs: [since] };
+  const form = { folder, verb, inputs: [since] };
   return (
     <Page title={`${verb} ${titleOf(folder)}`} crumbs={crumbsOf(folder, true)}>
       {versioned && <Tabs tabs={tabs} current={verb} />}

@@ -1,4 +1,4 @@
-import { ApiError, api, isDenied, needsChallenge } from "../../../api/client";
+import { ApiError, api } from "../../../api/client";
 import { formatCount, formatTime } from "../../../lib/format";
 import { apiPath, type Item, nameOf, parentOf, readMetadata, readSummaries, type Summary } from "../kv";
 import { below, type Job, type Outcome } from "./job";
@@ -32,16 +32,6 @@ async function planByState(
   return failures.concat(names.map((name) => planned.get(name) ?? plan(name, undefined)));
 }
 
-/** Delete the previewed version. A policy may grant only the deletion of the current version. */
-async function deleteVersion({ signal }: Job, secret: Item, version: number): Promise<void> {
-  try {
-    await api.write(apiPath(secret, "delete"), { versions: [version] }, { signal });
-  } catch (error) {
-    if (!isDenied(error) || needsChallenge(error)) throw error;
-    await api.delete(apiPath(secret, "data"), { signal });
-  }
-}
-
 /** Plan to delete each current version or, on a mount without versions, each secret. */
 export function planDelete(job: Job, folder: Item): Promise<Outcome[]> {
   return planByState(job, folder, (name, state) => {
@@ -51,10 +41,9 @@ export function planDelete(job: Job, folder: Item): Promise<Outcome[]> {
     }
     const secret = below(folder, name);
     const change = async (job: Job) => {
-      if (state?.current) {
-        await requireState(job, secret, state);
-        await deleteVersion(job, secret, state.current.version);
-      } else await api.delete(apiPath(secret, "data"), { signal: job.signal });
+      if (state) await requireState(job, secret, state);
+      // A request to delete/ could name the version, but would bypass the rules on data/ that protect a secret.
+      await api.delete(apiPath(secret, "data"), { signal: job.signal });
       return "deleted";
     };
     return { name, status: "delete", change };

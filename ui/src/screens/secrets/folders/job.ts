@@ -16,7 +16,7 @@ export interface Outcome {
   /** Whether it makes the result incomplete. */
   failed?: boolean;
   note?: string;
-  /** The loss that the change causes. */
+  /** The loss that the change causes, or what an export does not keep. */
   warning?: string;
   /** Makes the previewed change, and returns the new status. */
   change?: (job: Job) => Promise<string>;
@@ -84,8 +84,8 @@ export class Job {
           for await (const keys of this.pages(below(folder, parent))) {
             const secrets = keys.filter((key) => !isFolder(key));
             children.push(...keys.filter(isFolder).map((key) => parent + key));
-            names.push(...secrets.map((key) => parent + key));
             await onPage?.(parent, secrets);
+            names.push(...secrets.map((key) => parent + key));
             this.onProgress({ label: "Listing", done: names.length });
           }
         } catch (error) {
