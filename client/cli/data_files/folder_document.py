@@ -9,6 +9,7 @@ from __future__ import annotations
 import codecs
 import io
 import re
+import string
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
@@ -29,8 +30,8 @@ _PIECE_CHARACTERS_MAX = 16 * json_codec.DATA_BYTES_MAX
 _SEGMENT_BYTES_MAX = 512
 
 _JSON_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[{}\[\],]')
-_YAML_NO_ENTRY = re.compile(r"\s|[#%\]}]|(?:[-:]|---|\.\.\.)(?:\s|$)|$")
-"""How a line at the outermost indentation begins if it does not begin an entry."""
+_YAML_NO_ENTRY = re.compile(r"\s|[#%\]}]|(?:[-:]|---|\.\.\.)(?:\s|$)|$", re.ASCII)
+"""How a line at the outermost indentation begins if it does not begin an entry. To YAML, other spaces are text."""
 
 _CODE_FENCE = re.compile(r"```[\w. ]*\s*")
 _UNDECODED = re.compile("[\udc80-\udcff]")
@@ -162,7 +163,7 @@ def _cut(lines: Iterator[str], source: str) -> Iterator[tuple[_Piece, _Parser]]:
     else:
         raise LocalError(f"{source} is empty.", field="data")
     rest = ("\n" if is_fenced and line.rstrip() == "```" else line for line in chain([first], lines))
-    if first.lstrip().startswith(("{", "//", "/*")):  # JSON's error explains that it has no comments
+    if first.lstrip(string.whitespace).startswith(("{", "//", "/*")):  # JSON's error explains that it has no comments
         yield from ((piece, parse_json) for piece in _cut_json(rest, blank_lines, source))
     else:
         yield from ((piece, parse_yaml) for piece in _cut_yaml(rest, blank_lines, source))

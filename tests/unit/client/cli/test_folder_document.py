@@ -54,6 +54,18 @@ def test_any_document_is_read_as_a_whole_parser_reads_it(file_format: str, docum
     assert read(text) == document == (json.loads if file_format == "json" else yaml.safe_load)(text)
 
 
+SPACES = [character for character in map(chr, range(0x3001)) if character.isspace() and character >= "\xa0"]
+
+
+@pytest.mark.parametrize("file_format", FORMATS)
+@pytest.mark.parametrize("template", ["{}", "{}a", "{}{{a", "-{}a", ":{}a", "{}#"])
+def test_name_with_a_unicode_space_is_read_in_any_position(file_format: str, template: str) -> None:
+    for name in map(template.format, SPACES):
+        for others in ({}, {"!": {"k": "v"}}, {"😀": {"k": "v"}}):
+            document = {name: {"a": {"b": "1"}, "c": {"d": "2"}}} | others
+            assert read(write(document, file_format)) == document
+
+
 @pytest.mark.parametrize("padding", range(4))
 def test_escape_at_the_cut_of_a_long_line_is_kept(padding: int) -> None:
     document = {name: {"k": "x" * padding + '\\",' * 150_000} for name in "ab"}
