@@ -26,6 +26,8 @@ HTTPS_PORT = 443
 TOKEN_FILE_NAME = ".holdfast-token"  # noqa: S105  a file name
 CONTEXTS_DIRECTORY_NAME = ".holdfast-contexts"
 CONTEXT_VARIABLE = "HOLDFAST_CONTEXT"
+RUN_CONTEXT_VARIABLE = "HOLDFAST_RUN_CONTEXT"
+"""The context that `holdfast run` passes to its program. Only the `holdfast` command reads it."""
 VARIABLE_PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 TOKEN_BYTES_MAX = 8192
 """The maximum size of a token or a token file, in bytes."""
@@ -185,7 +187,7 @@ class ClientConfig:
         if overrides.get("addresses") is None and not _has_tls_pipe(settings):
             settings["ports"] = _find_port_choice(env)
         if not settings.get("token"):
-            settings["token"] = read_token_file((home or Path.home()) / TOKEN_FILE_NAME)
+            settings["token"] = read_token_file((home or find_home()) / TOKEN_FILE_NAME)
         return cls(**settings)
 
     @classmethod
@@ -197,7 +199,7 @@ class ClientConfig:
         home: Path | None = None,
         **overrides: Any,
     ) -> Self:
-        """Read the settings and the token of a context, by default the one that the CLI would use.
+        """Read the settings and the token of a context, by default the one in HOLDFAST_CONTEXT or the selected one.
 
         Only general settings, such as the timeout, come from `environment`. `overrides` that are not None take
         precedence. Raises LocalError if no context applies, or for an address that is not the context's.
@@ -218,7 +220,7 @@ def _read_context(
     from holdfast.client.contexts.selection import choose_context, context_settings
     from holdfast.client.contexts.store import ContextStore
 
-    store = ContextStore(home or Path.home())
+    store = ContextStore(home or find_home())
     context = choose_context(store, env, name=name, addresses=overrides.get("addresses"), uses_selection=True)
     return None if context is None else context_settings(context, env, overrides)
 
@@ -262,6 +264,14 @@ def read_settings(env: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[
             settings["ca_data"] = read_ca_directory(Path(value))
             settings["ca_directory"] = Path(value)
     return settings
+
+
+def find_home() -> Path:
+    """Return the user's home directory. Without one, return a path that has no files, and that explains an error."""
+    try:
+        return Path.home()
+    except RuntimeError:  # a user ID without a name, as in many containers
+        return Path("/<HOME is not set>")
 
 
 def lookup(environment: Mapping[str, str], name: str) -> str:

@@ -56,8 +56,10 @@ class App(Target):
         from holdfast.client.cli.requests.command_client import CommandClient, Output
 
         outputs = [output for output in Output if self.settings.get(f"output_{output.value}")]
+        output = outputs[0] if outputs else None
+        names_address = output is Output.CURL and self.address_overrides_context
         return self._create_client(
-            lambda config: CommandClient(config, outputs[0] if outputs else None, self._print_warning), overrides
+            lambda config: CommandClient(config, output, self._print_warning, names_address=names_address), overrides
         )
 
     def vault_client(self, **overrides: Any) -> VaultClient:
@@ -230,7 +232,8 @@ class App(Target):
         """
         if yes or self.shows_requests or not self.interactive or self.follows(Difference.PROMPTS):
             return
-        click.echo(f"{self.context_label}{question} Type yes to continue: ", nl=False, err=True)
+        self.print_target()
+        click.echo(f"{question} Type yes to continue: ", nl=False, err=True)
         if sys.stdin.readline().strip().lower() != "yes":
             raise Declined("Nothing was done.")
 

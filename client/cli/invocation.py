@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.differences import VAULT_COMMANDS, Difference, Scope
+from holdfast.client.config import find_home
 
 
 @dataclass
@@ -19,7 +20,7 @@ class Invocation:
     """The state of one run. `settings` holds the values of the global flags."""
 
     environment: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
-    home: Path = field(default_factory=Path.home)
+    home: Path = field(default_factory=find_home)
     settings: dict[str, Any] = field(default_factory=dict, repr=False)
     vault_name: str = ""
     """The name by which `holdfast-vault` was called. It is empty for `holdfast`."""

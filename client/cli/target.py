@@ -8,6 +8,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+import click
+
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.invocation import Invocation
@@ -15,6 +17,7 @@ from holdfast.client.cli.local_ca import trust_local_ca
 from holdfast.client.config import (
     CONTEXT_VARIABLE,
     CONTEXTS_DIRECTORY_NAME,
+    RUN_CONTEXT_VARIABLE,
     TOKEN_FILE_NAME,
     ClientConfig,
     lookup,
@@ -46,9 +49,7 @@ class Target(Invocation):
     @cached_property
     def context(self) -> Context | None:
         """The context that applies. It is read once, so that a confirmation and its request have the same cluster."""
-        name = self.settings.get("context")
-        is_named = name is not None or self.environment.get(CONTEXT_VARIABLE, "").strip()
-        if self.vault_name or not (is_named or os.path.isdir(self.home / CONTEXTS_DIRECTORY_NAME)):
+        if not self._has_contexts:
             return None
         from holdfast.client.contexts.selection import choose_context
         from holdfast.client.contexts.store import ContextStore
@@ -56,15 +57,51 @@ class Target(Invocation):
         return choose_context(
             ContextStore(self.home),
             self.environment,
-            name=name,
+            name=self.settings.get("context"),
             addresses=self.settings.get("addresses"),
             uses_selection=self.command not in _SERVICES,
+            inherited=self.environment.get(RUN_CONTEXT_VARIABLE, "").strip(),
         )
 
     @property
-    def context_label(self) -> str:
-        """The start of a confirmation prompt, which names the context if one applies."""
-        return "" if self.context is None else f"Context {self.context.name}: "
+    def _has_contexts(self) -> bool:
+        """Whether a context is named or may be selected. Otherwise their modules are not imported."""
+        variables = (self.environment.get(name, "").strip() for name in (CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE))
+        is_named = self.settings.get("context") is not None or any(variables)
+        return not self.vault_name and (is_named or os.path.isdir(self.home / CONTEXTS_DIRECTORY_NAME))
+
+    @property
+    def address_overrides_context(self) -> bool:
+        """Whether a context might apply to the same command without its -address."""
+        return "addresses" in self.settings and self._has_contexts and self.context is None
+
+    def describe_target(self) -> str:
+        """Return the context or the addresses, and the namespace. It sends no request."""
+        config = self.for_holdfast().config(token="")
+        if config.context:
+            cluster = f"context {config.context}"
+        elif config.ports is not None:  # the port is not selected yet
+            cluster = f"https://{config.ports.target.rpartition(':')[0]}"
+        else:
+            cluster = ",".join(map(config.url, config.targets))
+        return f"{cluster}, {f'namespace {config.namespace}' if config.namespace else 'root namespace'}"
+
+    def print_target(self) -> None:
+        """Name the target on standard error, which scripts do not parse. Vault's commands have no such line."""
+        if not (self.follows(Difference.OUTPUT) or self.shows_requests):
+            click.echo(f"Target: {self.describe_target()}", err=True)
+
+    def target_flags(self) -> str:
+        """Return the flags, each after a space, with which a suggested command reaches the same target."""
+        import shlex
+
+        if self.context is not None:
+            flags = {"context": self.context.name}
+        else:
+            flags = {"address": self.settings["addresses"]} if self.settings.get("addresses") else {}
+        if "namespace" in self.settings:
+            flags["namespace"] = self.config(token="").namespace or "root"
+        return "".join(f" -{name}={shlex.quote(value)}" for name, value in flags.items())
 
     @cached_property
     def stored_token(self) -> str:
@@ -77,11 +114,19 @@ class Target(Invocation):
     def token_file(self) -> Path:
         return self.home / TOKEN_FILE_NAME
 
+    def for_holdfast(self) -> Self:
+        """Return the app whose variables describe the Holdfast cluster. That is this one, except in a migration."""
+        return self.without_vault_variables() if self.command.startswith("migrate ") else self
+
     def without_vault_variables(self) -> Self:
         """Return the app without the VAULT_* and BAO_* variables, which describe the source during a migration.
 
         Both apps then have the same context, so that confirmations and errors name the one that the requests use.
         """
+        return self._without_vault_variables
+
+    @cached_property
+    def _without_vault_variables(self) -> Self:
         own = {name: value for name, value in self.environment.items() if not name.startswith(("VAULT_", "BAO_"))}
         app = replace(self, environment=own)
         self.context = app.context
@@ -91,9 +136,10 @@ class Target(Invocation):
         """Return `config`, which with -tls-skip-verify trusts the certificate that the node presents."""
         config = self.config(**overrides)
         if self.follows(Difference.ADDRESS):
-            from holdfast.client.cli.vault.settings import require_plain_address
+            from holdfast.client.cli.vault.settings import require_plain_address, warn_of_ignored_agent
 
             require_plain_address(self)
+            warn_of_ignored_agent(self)
         if self.settings.get("agent_address"):
             raise LocalError("-agent-address works only with Vault's commands in `holdfast-vault`. Use -address.")
         if not self.skips_verification() or not any(map(config.uses_tls, config.targets)):
@@ -117,10 +163,9 @@ class Target(Invocation):
         for name in ("ca_file", "client_cert_file", "client_key_file"):
             if flags.get(name):
                 flags[name] = Path(flags[name])
-        if flags.get("timeout_s"):
-            flags["timeout_s"] = parse_duration(flags["timeout_s"], field="-timeout").total_seconds()
-        if flags.get("wrap_ttl_s"):
-            flags["wrap_ttl_s"] = parse_duration(flags["wrap_ttl_s"], field="-wrap-ttl").total_seconds()
+        for name, flag in (("timeout_s", "-timeout"), ("wrap_ttl_s", "-wrap-ttl")):
+            if duration := flags.pop(name, ""):
+                flags[name] = parse_duration(duration, field=flag).total_seconds()
         if (directory := flags.pop("ca_directory", None)) and not flags.get("ca_file"):
             flags["ca_directory"] = Path(directory)
             flags["ca_data"] = read_ca_directory(Path(directory))
@@ -136,8 +181,5 @@ class Target(Invocation):
             from holdfast.client.contexts.selection import context_settings
 
             return ClientConfig(**context_settings(self.context, self.environment, flags | overrides))
-        return trust_local_ca(self.config_without_context(**(flags | overrides)))
-
-    def config_without_context(self, **overrides: Any) -> ClientConfig:
-        """Return the configuration from `overrides`, the variables and the token file."""
-        return ClientConfig.from_environment({**self.environment, CONTEXT_VARIABLE: ""}, home=self.home, **overrides)
+        environment = {**self.environment, CONTEXT_VARIABLE: ""}
+        return trust_local_ca(ClientConfig.from_environment(environment, home=self.home, **(flags | overrides)))

@@ -6,7 +6,7 @@ highest rank that names a cluster decides:
     1. a context's name, or an address, in a flag or in code
     2. HOLDFAST_CONTEXT or HOLDFAST_ADDR
     3. VAULT_ADDR or BAO_ADDR
-    4. the selected context
+    4. the selected context, which the context of an enclosing `holdfast run` replaces for the command
 
 Cluster variables of a lower rank than the context are ignored. The others were meant to apply, so they are an error.
 """
@@ -16,7 +16,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.client.config import CONTEXT_VARIABLE, VARIABLE_PREFIXES, lookup, read_settings
+from holdfast.client.config import (
+    CONTEXT_VARIABLE,
+    HTTPS_PORT,
+    RUN_CONTEXT_VARIABLE,
+    VARIABLE_PREFIXES,
+    lookup,
+    parse_address,
+    read_settings,
+)
 from holdfast.client.contexts.model import Context
 from holdfast.client.contexts.store import ContextStore
 from holdfast.client.local_errors import LocalError
@@ -42,12 +50,19 @@ def find_cluster_variables(environment: Mapping[str, str]) -> list[str]:
 
 
 def choose_context(
-    store: ContextStore, environment: Mapping[str, str], *, name: str | None, addresses: Any, uses_selection: bool
+    store: ContextStore,
+    environment: Mapping[str, str],
+    *,
+    name: str | None,
+    addresses: Any,
+    uses_selection: bool,
+    inherited: str = "",
 ) -> Context | None:
     """Return the context that applies, or None. Raises LocalError.
 
     name, addresses: from flags or code, or None.
     uses_selection: whether the context of `holdfast context use` may apply.
+    inherited: the context of an enclosing `holdfast run`, which takes the place of the selected one.
     """
     if name is not None:
         return store.load(name)
@@ -58,21 +73,55 @@ def choose_context(
         remedy = f"unset {CONTEXT_VARIABLE}"
     else:
         is_overridden = lookup(environment, "ADDR") or (addresses is not None and variables)
-        if not uses_selection or is_overridden or not (name := store.selected()):
+        if not uses_selection or is_overridden or not (name := inherited or store.selected()):
             return None
         conflicts = variables
-        source = f"the context {name} is selected"
-        remedy = "set HOLDFAST_ADDR or run `holdfast context clear`"
+        source = f"`holdfast run` passed on the context {name}" if inherited else f"the context {name} is selected"
+        remedy = "set HOLDFAST_ADDR" if inherited else "set HOLDFAST_ADDR or run `holdfast context clear`"
     context = store.load(name)
     if addresses is not None and not context.covers(addresses):
         return None
     if conflicts:
         raise LocalError(
             f"{source}, but the environment also sets {', '.join(conflicts)}, which may be meant for another cluster."
-            f" To use the context, unset that or pass -context={name}. To use no context, {remedy}.",
+            f" To use the context, unset that; -namespace selects another namespace. To use no context, {remedy}.",
             field="context",
         )
     return context
+
+
+def find_empty_selectors(environment: Mapping[str, str], flags: Mapping[str, Any]) -> list[str]:
+    """Return the empty variables that leave the choice to the selected context, given that a context applies."""
+    if "context" in flags or "addresses" in flags or environment.get(CONTEXT_VARIABLE, "").strip():
+        return []
+    selectors = (CONTEXT_VARIABLE, *(f"{prefix}_ADDR" for prefix in VARIABLE_PREFIXES), RUN_CONTEXT_VARIABLE)
+    return [name for name in selectors if name in environment and not environment[name].strip()]
+
+
+def find_contradictions(context: Context, environment: Mapping[str, str], flags: Mapping[str, Any]) -> list[str]:
+    """Return the ignored variables that name another cluster or namespace. A setting's own flag settles the matter."""
+    checks = (("addresses", "ADDR", _shares_node), ("namespace", "NAMESPACE", _has_namespace))
+    return [
+        name
+        for setting, suffix, agrees in checks
+        if setting not in flags
+        for name in (f"{prefix}_{suffix}" for prefix in VARIABLE_PREFIXES)
+        if (value := environment.get(name, "").strip()) and not agrees(context, value)
+    ]
+
+
+def _shares_node(context: Context, addresses: str) -> bool:
+    """Return whether a variable names one of the context's nodes. An address without a port may mean 443."""
+    parts = [part for part in addresses.split(",") if part.strip()]
+    try:
+        named = {parse_address(part) for part in parts} | {parse_address(part, HTTPS_PORT) for part in parts}
+    except LocalError:
+        return False
+    return not named.isdisjoint(map(parse_address, context.addresses))
+
+
+def _has_namespace(context: Context, namespace: str) -> bool:
+    return (namespace.strip("/") or "root") == str(context.settings.get("namespace", "root"))
 
 
 def context_settings(context: Context, environment: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.formats import pairs, table
-from holdfast.client.config import CONTEXT_VARIABLE
+from holdfast.client.config import CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE
 from holdfast.client.contexts import model
 from holdfast.client.contexts.selection import find_cluster_variables
 from holdfast.client.contexts.store import ContextStore
@@ -67,13 +67,37 @@ def set_(app: App, name: str) -> None:
         if (path := defined.settings.get(setting)) and not path.is_file():
             raise LocalError(f"{path} is not a file. A context stores the path, so it must exist.", field=setting)
     store = ContextStore(app.home)
+    changes = _describe_changes(store, defined)
     store.save(defined)
+    for change in changes:
+        click.echo(change, err=True)
     if store.load(name).token:
         app.print_message(f"Saved the context {name}.")
         return
     if store.has_token_file(name):
         app.caution("the stored token is for other addresses or another CA, and is no longer used.")
     app.print_message(f"Saved the context {name}. Log in with `holdfast login -context={name}`.")
+
+
+def _describe_changes(store: ContextStore, defined: model.Context) -> list[str]:
+    """Return a sentence for each setting that differs from the stored context's."""
+    try:
+        before = store.load(defined.name).document()
+    except LocalError:  # it is new, or its file is being repaired
+        return []
+    after = defined.document()
+    changes = []
+    for setting in model.SETTINGS:
+        old, new = (_format_setting(document.get(setting, "")) for document in (before, after))
+        if old and not new:
+            changes.append(f"Warning: {setting} was {old}, and is removed, because this command replaces all settings.")
+        elif old != new:
+            changes.append(f"Changed {setting} from {old or 'none'} to {new}.")
+    return changes
+
+
+def _format_setting(value: str | list[str]) -> str:
+    return ",".join(value) if isinstance(value, list) else value
 
 
 @context.command(cls=Command, context_settings=SETTINGS)
@@ -91,8 +115,9 @@ def use(app: App, name: str) -> None:
     ContextStore(app.home).select(name)
     app.print_message(f"Selected the context {name}.")
     variables = find_cluster_variables(app.environment)
-    if app.environment.get(CONTEXT_VARIABLE, "").strip() not in ("", name):
-        variables.append(CONTEXT_VARIABLE)
+    for variable in (CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE):
+        if app.environment.get(variable, "").strip() not in ("", name):
+            variables.append(variable)
     if variables:
         app.caution(f"commands in this terminal will not use it until you unset {', '.join(variables)}.")
 

@@ -20,7 +20,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.paths import SecretLocation, locate
-from holdfast.client.config import ClientConfig
+from holdfast.client.config import CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE, ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT, keep_token
 from holdfast.client.system import programs, require_unix, signals
@@ -120,6 +120,7 @@ def run(
         )
     from holdfast.client.agent.secrets import Secrets
 
+    context_variable = _pass_on_context(app)
     with app.quiet_client() as client:
         places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in bindings)}
         news = threading.Event()
@@ -133,7 +134,10 @@ def run(
             backoff=BACKOFF,
             keeps_deleted=partial(_in_vault_mode, app.config(), verify=not app.skips_verification()),
         )
-        read = partial(_read, secrets, places, bindings)
+
+        def read() -> dict[str, str]:
+            return context_variable | _read(secrets, places, bindings)
+
         variables = read()
         if notify:
             ServiceManager(app.environment.get(NOTIFY_SOCKET, "")).notify_ready()
@@ -142,6 +146,15 @@ def run(
             _exec(command, {**app.environment, **variables})
         threading.Thread(target=keep_token, args=(client, partial(_warn, app)), daemon=True).start()
         return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
+
+
+def _pass_on_context(app: App) -> dict[str, str]:
+    """Return the variable with which the program's own `holdfast` commands keep this command's context."""
+    if app.context is None:
+        return {}
+    if (named := app.environment.get(CONTEXT_VARIABLE, "").strip()) not in ("", app.context.name):
+        app.caution(f"{CONTEXT_VARIABLE} is set, so the program's own `holdfast` commands use the context {named}.")
+    return {RUN_CONTEXT_VARIABLE: app.context.name}
 
 
 def _in_vault_mode(config: ClientConfig, *, verify: bool) -> bool:

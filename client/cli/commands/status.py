@@ -14,7 +14,7 @@ from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.operator.seal_provider import health_facts, health_text
 from holdfast.client.cli.output.errors import EXIT_LOCAL
-from holdfast.client.cli.output.formats import pairs, timestamp
+from holdfast.client.cli.output.formats import Format, pairs, timestamp
 from holdfast.client.durations import format_duration
 from holdfast.proto.errors import HoldfastError
 
@@ -73,8 +73,12 @@ def status(app: App, *, ready: bool) -> None:
     leader = _read_leader(app, seal_status)
     facts = status_facts(seal_status) | _service_facts(service) | leader
     rows = _leader_rows(seal_status, leader) | _service_rows(seal_status, service)
+    config = app.config()
+    facts |= {"address": config.url(config.locate(config.targets[0])), "namespace": config.namespace}
     if app.context is not None:
         facts["context"] = rows["Context"] = app.context.name
+    if app.format is Format.TABLE:
+        app.print_target()
     app.show(facts, lambda: status_text(seal_status, rows))
     if seal_status.sealed or (ready and (seal_status.ready is False or not seal_status.leader_id)):
         context.exit(EXIT_SEALED)

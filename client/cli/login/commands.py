@@ -161,7 +161,12 @@ def _log_in_as_vault(
     if not (token := (response.auth or {}).get("client_token")):
         raise NotFound("the login response contains no token. Check that the path belongs to an auth method.")
     if stores:
-        token_store(app).store(token)
+        try:
+            token_store(app).store(token)
+        except LocalError:
+            app.caution("the login succeeded, but its token was not stored. It is printed so that it is not lost.")
+            vault_output.show_secret(app, response)
+            raise
         _warn_of_environment(app)
     if prints and not field and app.format is Format.TABLE:
         outcome = "stored, and later commands use it" if stores else "not stored"

@@ -172,7 +172,8 @@ def _confirm(app: App, cluster_name: str, info: SnapshotInfo, *, force: bool) ->
     )
     if force:
         question += " If the snapshot has different keys, every node is sealed and needs the snapshot's unseal keys."
-    click.echo(f"{app.context_label}{question}\nType the name of the cluster to continue: ", nl=False, err=True)
+    app.print_target()
+    click.echo(f"{question}\nType the name of the cluster to continue: ", nl=False, err=True)
     if sys.stdin.readline().strip() != cluster_name:
         raise Declined("Nothing was done.")
 

@@ -76,14 +76,25 @@ class ApiRequest:
         return logical.write(self.path, self.data)
 
     def as_curl(
-        self, config: ClientConfig, *, program: str = "holdfast", prefix: str = "", socket_path: str = ""
+        self,
+        config: ClientConfig,
+        *,
+        program: str = "holdfast",
+        prefix: str = "",
+        socket_path: str = "",
+        names_address: bool = False,
     ) -> str:
-        """Return the equivalent curl command. The token is not included: the shell substitutes it at run time."""
+        """Return the equivalent curl command. The token is not included: the shell substitutes it at run time.
+
+        names_address: `print token` needs the address, because a context would apply without it.
+        """
         if self.is_upload:
             raise LocalError("this command uploads a file, so it does not support -output-curl-string.")
         print_token = f"$({program} print token)"
+        address = shlex.quote(config.url(config.targets[0]))
+        if names_address:
+            print_token = f"$({program} print token -address={address})"
         if config.context:  # with the address, because the context may have changed when the command runs
-            address = shlex.quote(config.url(config.targets[0]))
             print_token = f"$({program} print token -context={config.context} -address={address})"
         words = ["curl"]
         if self.operation != "read":

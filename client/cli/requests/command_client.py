@@ -54,18 +54,26 @@ class CommandClient(QuietClient):
     Raises RequestShown for a request that is printed instead of sent, and ResponseWrapped for a wrapped response.
     """
 
-    def __init__(self, config: ClientConfig, output: Output | None, caution: Callable[[str], None]) -> None:
-        """Create the client. `caution` is called with each warning in a response."""
+    def __init__(
+        self,
+        config: ClientConfig,
+        output: Output | None,
+        caution: Callable[[str], None],
+        *,
+        names_address: bool = False,
+    ) -> None:
+        """Create the client. `caution` is called with each warning in a response. `names_address` is for `as_curl`."""
         super().__init__(config)
         self._output = output
         self._caution = caution
         self._config = config
+        self._names_address = names_address
 
     @contextmanager
     def _intercept(self, call: Call[Any]) -> Iterator[None]:
         """Raise RequestShown if calls are printed instead of sent."""
         if self._output is Output.CURL:
-            raise RequestShown(request_of(call).as_curl(self._config))
+            raise RequestShown(request_of(call).as_curl(self._config, names_address=self._names_address))
         if self._output is Output.POLICY:
             request = request_of(call)
             raise RequestShown(request.as_policy(sudo=self._takes_sudo(request)))

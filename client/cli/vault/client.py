@@ -190,6 +190,7 @@ class VaultClient:
                     response = self._exchange(connection, request, target)
                     if response.status in _REDIRECTS and may_redirect:
                         address, target = _follow(address, target, response.getheader("location", ""))
+                        self._require_in_context(address)
                         may_redirect = False
                         continue
                     if retries == self._config.max_retries or not _is_retryable(request, response):
@@ -197,6 +198,15 @@ class VaultClient:
                         return
             retries += 1
             time.sleep(_RETRY_WAIT_S * retries)
+
+    def _require_in_context(self, address: Address) -> None:
+        """Raise Unavailable if a redirect would take a context's token to an address outside the context."""
+        config = self._config
+        if config.context and ClientConfig(address.origin).addresses[0] not in config.context_addresses:
+            raise errors.Unavailable(
+                f"the server redirected the request to {address.origin}, which is not an address of the context"
+                f" {config.context}, so it was not sent. If that is a node of the cluster, add it to the context."
+            )
 
     def _connect(self, address: Address) -> http.client.HTTPConnection:
         uses_tls = address.origin.startswith("https:")

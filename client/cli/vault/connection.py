@@ -57,4 +57,10 @@ def _describe(app: App, config: ClientConfig, address: Address, request: Request
     shown = ApiRequest(request.operation, request.path, data, is_upload)
     if app.shows_policy:
         return shown.as_policy(sudo=shown.is_privileged)
-    return shown.as_curl(config, program=app.program, prefix=address.prefix, socket_path=address.socket_path)
+    return shown.as_curl(
+        config,
+        program=app.program,
+        prefix=address.prefix,
+        socket_path=address.socket_path,
+        names_address=app.address_overrides_context,
+    )

@@ -28,6 +28,15 @@ def require_plain_address(app: Target) -> None:
         raise LocalError("this command needs the address of a node, without a path or unix://.", field="addresses")
 
 
+def warn_of_ignored_agent(app: Target) -> None:
+    """Warn if Vault's commands would go to an agent, which a command that uses gRPC cannot pass."""
+    if lookup(app.variables, "AGENT_ADDR") not in ("", _server_url(app)):
+        app.caution(
+            f"this command ignores VAULT_AGENT_ADDR, and goes to {server_address(app).origin}. If that is another"
+            " cluster, set VAULT_ADDR to a node of the agent's cluster."
+        )
+
+
 def _server_url(app: Target) -> str:
     return str(app.settings.get("addresses") or lookup(app.variables, "ADDR"))
 
@@ -35,7 +44,7 @@ def _server_url(app: Target) -> str:
 def token_store(app: Target) -> TokenStore:
     """Return the store of the token for the selected server."""
     url = _server_url(app)
-    return TokenStore({**app.environment, **({"VAULT_ADDR": url} if url else {})}, app.home)
+    return TokenStore({**app.environment, **({"VAULT_ADDR": url} if url else {})}, app.home, app.caution)
 
 
 def build_config(app: Target, flags: Mapping[str, Any], overrides: Mapping[str, Any]) -> ClientConfig:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import os
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from holdfast.client.config import TOKEN_BYTES_MAX, write_token_file
+from holdfast.client.config import TOKEN_BYTES_MAX, checked_token, write_token_file
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from holdfast.common.token_helper import TokenHelper
 
 _FILE_NAME = ".vault-token"
 _CONFIG_NAME = ".vault"
@@ -17,64 +21,39 @@ class TokenStore:
     """Reads and stores the token. The constructor and the methods raise LocalError.
 
     environment: for the helper. Its VAULT_ADDR names the server, because helpers keep one token for each.
+    caution: prints a warning.
     """
 
-    def __init__(self, environment: Mapping[str, str], home: Path) -> None:
-        self._environment = environment
+    def __init__(self, environment: Mapping[str, str], home: Path, caution: Callable[[str], None]) -> None:
         self._file = home / _FILE_NAME
-        self._helper = _find_helper(Path(environment.get("VAULT_CONFIG_PATH") or home / _CONFIG_NAME).expanduser())
+        self._caution = caution
+        self._helper: TokenHelper | None = None
+        if environment.get("VAULT_CONFIG_PATH") or os.path.exists(home / _CONFIG_NAME):
+            from holdfast.common.token_helper import find_token_helper
+
+            self._helper = find_token_helper(environment, home, caution=caution, error=LocalError)
 
     def get(self) -> str:
-        """Return the stored token, or an empty string."""
-        if self._helper is not None:
-            return self._run_helper("get", "").strip()
+        """Return the stored token, or an empty string. A command that needs no token works despite a malformed one."""
+        text = (self._read_file() if self._helper is None else self._helper.get()).strip()
         try:
-            with self._file.open("rb") as file:
-                return file.read(TOKEN_BYTES_MAX + 1).decode("utf-8-sig", "replace").strip()
-        except FileNotFoundError:
+            return text and checked_token(text)
+        except LocalError:
+            self._caution("the stored token is malformed, so it is not used. Log in again.")
             return ""
-        except OSError as problem:
-            raise LocalError(f"cannot read the token file {self._file}: {problem.strerror}.", field="token") from None
 
     def store(self, token: str) -> None:
         """Replace the stored token."""
         if self._helper is None:
             write_token_file(self._file, token, end="")
         else:
-            self._run_helper("store", token)
+            self._helper.store(token)
 
-    def _run_helper(self, operation: str, token: str) -> str:
-        """Return the helper's output. It shares standard error, and has no time limit, because it may prompt."""
-        import subprocess
-
+    def _read_file(self) -> str:
         try:
-            result = subprocess.run(  # noqa: S603  the user's own configuration names the program
-                [str(self._helper), operation],
-                input=token.encode(),
-                stdout=subprocess.PIPE,
-                env=self._environment,
-                check=False,
-            )
+            with self._file.open("rb") as file:
+                return file.read(TOKEN_BYTES_MAX + 1).decode("utf-8-sig", "replace")
+        except FileNotFoundError:
+            return ""
         except OSError as problem:
-            raise LocalError(f"cannot run the token helper {self._helper}: {problem.strerror}.") from None
-        if result.returncode:
-            raise LocalError(f"the token helper {self._helper} failed to {operation} the token.", field="token")
-        return result.stdout.decode(errors="replace")
-
-
-def _find_helper(config: Path) -> Path | None:
-    """Return the `token_helper` of the command's configuration file, if it has one."""
-    try:
-        text = config.read_text(errors="replace")
-    except (FileNotFoundError, IsADirectoryError):
-        return None
-    except OSError as problem:
-        raise LocalError(f"cannot read {config}: {problem.strerror}.") from None
-    from holdfast.common.hcl.lexer import HclError
-    from holdfast.common.hcl.parser import parse
-
-    try:
-        helpers = [item.value.value for item in parse(text).items if item.key == "token_helper"]
-    except (HclError, InvalidArgument):
-        raise LocalError(f'{config} is not valid HCL. It should be empty, or token_helper = "PATH".') from None
-    return Path(str(helpers[-1])).absolute() if helpers and helpers[-1] else None
+            raise LocalError(f"cannot read the token file {self._file}: {problem.strerror}.", field="token") from None

@@ -246,17 +246,24 @@ def test_selected_context_serves_commands_and_is_named(prod: Shell, node: FakeNo
     assert prod("kv put secret/a x=1").code == 0
     assert re.search(r"(?m)^Context +prod$", prod("status").out)
     assert json.loads(prod(f"status -format=json -address={node.address}").out)["context"] == "prod"
-    assert "Context prod: This permanently" in prod("kv destroy -versions=1 secret/a", typed="no\n").err
-    assert "Context prod: Dynamic" in prod("migrate deactivate", typed="no\n", VAULT_ADDR=FOREIGN).err
+    assert (
+        "Target: context prod, root namespace\nThis permanently"
+        in prod("kv destroy -versions=1 secret/a", typed="no\n").err
+    )
+    assert (
+        "Target: context prod, root namespace\nDynamic"
+        in prod("migrate deactivate", typed="no\n", VAULT_ADDR=FOREIGN).err
+    )
     assert TOKEN not in prod("context list").out + prod("context show -format=json").out
 
 
-def test_every_typed_confirmation_names_the_context() -> None:
+def test_every_typed_confirmation_names_the_target() -> None:
     sources = Path(sys.modules[App.__module__].__file__).parent.rglob("*.py")
     lines = [line for source in sources for line in source.read_text().splitlines()]
-    prompts = [line for line in lines if re.search(r"Type .* to continue|click\.(confirm|prompt)\(", line)]
+    prompt = re.compile(r"Type .* to continue|click\.(confirm|prompt)\(")
+    prompts = [(before, line) for before, line in itertools.pairwise(lines) if prompt.search(line)]
     assert len(prompts) >= 2
-    assert [line for line in prompts if "context_label" not in line] == []
+    assert [line for before, line in prompts if "print_target()" not in before] == []
 
 
 @pytest.mark.parametrize("line", ["context logout", "token revoke -self"])
@@ -320,9 +327,9 @@ def test_selection_does_not_move_a_service(store: ContextStore, shell: Shell, co
 
 
 def test_migration_names_the_context_although_vault_addr_is_set(prod: Shell) -> None:
-    app = App(environment={"VAULT_ADDR": FOREIGN}, home=prod.home)
+    app = App(environment={"VAULT_ADDR": FOREIGN}, home=prod.home, command="migrate vault")
     assert app.without_vault_variables().config().context == "prod"
-    assert app.context_label == "Context prod: "
+    assert app.describe_target() == "context prod, root namespace"
 
 
 def test_variable_cannot_disable_verification_for_a_context(store: ContextStore, tmp_path: Path) -> None:
