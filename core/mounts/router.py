@@ -20,7 +20,8 @@ from holdfast.core.mounts.table import AUTH_PREFIX, NOT_IN_MOUNT, Kind, Mount, M
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
-from holdfast.core.plugin.fields import Field, has_nulls, nulls_as_empty, parse
+from holdfast.core.plugin.fields import Field, nulls_as_empty, parse
+from holdfast.core.plugin.helpers.merge_patch import mark_cleared_maps
 from holdfast.core.plugin.helpers.pagination import with_paging
 from holdfast.core.plugin.internal.contract import Action
 from holdfast.core.plugin.internal.hooks import Hooks, resolve_hooks
@@ -29,6 +30,7 @@ from holdfast.proto.errors import NO_ROUTE, FailedPrecondition, InvalidArgument,
 
 _NO_MOUNTS = MountTable({})
 _FALLBACK = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CREATE}
+_WITH_VALUES = (Operation.CREATE, Operation.UPDATE, Operation.PATCH)
 
 
 VARIANTS_MAX = 64
@@ -204,6 +206,8 @@ class Router:
             )
         operation = _operation(found.spec, request)
         declared = operation.fields
+        if request.operation is Operation.PATCH:
+            request = msgspec.structs.replace(request, data=mark_cleared_maps(request.data, declared))
         if vault_mode and request.lenient:
             declared = operation.vault_fields or declared
             request = _with_nulls_replaced(request, declared, found)
@@ -336,7 +340,7 @@ def parse_parameters(
 
 def _with_nulls_replaced(request: Request, declared: Mapping[str, Field], found: MatchedPath) -> Request:
     """Return a write as Vault reads it. Raises InvalidArgument if a parameter must not be null."""
-    if not (request.operation in _FALLBACK and has_nulls(request.data, declared)):
+    if not (request.operation in _WITH_VALUES and None in request.data.values()):
         return request
     data = nulls_as_empty(request.data, declared, clears=found.spec.null_clears, captures=found.fields)
     return msgspec.structs.replace(request, data=data)

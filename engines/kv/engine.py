@@ -46,6 +46,7 @@ from holdfast.engines.kv.fields import (
     SETTINGS_PATCH,
     STAGES,
     SUBKEYS,
+    VAULT_OPTIONS,
     VERSION_SELECTOR,
     VERSIONS,
     WRITE,
@@ -289,7 +290,9 @@ _READ_WITH_DETAILS = with_recovery_info(read_with_details)
 
 _PATH = {"path": "The path of the secret, relative to the mount."}
 
-_PUT_DATA = OperationSpec(with_recovery_info(write_data), "Write a new version of a secret.", WRITE)
+_PUT_DATA = OperationSpec(
+    with_recovery_info(write_data), "Write a new version of a secret.", WRITE, vault_fields={**WRITE, **VAULT_OPTIONS}
+)
 _PUT_METADATA = OperationSpec(write_metadata, "Update a secret's metadata.", METADATA)
 _PUT_CONFIG = OperationSpec(write_config, "Update the mount's configuration.", MOUNT_SETTINGS)
 
@@ -320,6 +323,7 @@ _PATHS: tuple[PathSpec, ...] = (
                 patch_data,
                 "Create a new version by applying a JSON merge patch (RFC 7396) to the current version.",
                 PATCH,
+                vault_fields={**PATCH, **VAULT_OPTIONS},
             ),
             Operation.DELETE: OperationSpec(delete_latest, "Soft-delete the current version."),
         },

@@ -13,6 +13,7 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import STAGES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -159,8 +160,10 @@ DISPLAYED_SETTINGS = ("key_id", "replica_key_ids")
 
 SETTINGS_PATCH: Mapping[str, Field] = {
     **SETTINGS,
-    "custom_metadata": Object("Key-value pairs of strings to merge into the custom metadata. null removes a key."),
-    "tags": Object("Like custom_metadata, but with the length limits of AWS and Azure tags. Values may be empty."),
+    "custom_metadata": MergedMap(
+        "Key-value pairs of strings to merge into the custom metadata. null removes a key, or in place of the map all keys."
+    ),
+    "tags": MergedMap("Like custom_metadata, but with the length limits of AWS and Azure tags. Values may be empty."),
 }
 
 EXISTS = Boolean("If true, write only if the secret exists. If false, write only if it does not exist.")
@@ -172,18 +175,26 @@ METADATA: Mapping[str, Field] = {
     "details": Boolean("Return all metadata of the secret.", default=False),
 }
 
+_CAS_HELP = "Check-and-set: write only if this is the current version. 0 requires that the secret has no version."
+
+
+class _NullIsZero(Integer):
+    """An integer for which null is 0, instead of an omitted parameter."""
+
+    null_is_empty = True
+
+
+def _options(cas: Integer) -> Mapping[str, Field]:
+    members = {"cas": cas, "exists": EXISTS}
+    return {"options": Object("Options for the write, such as cas for check-and-set.", members=members)}
+
+
+VAULT_OPTIONS = _options(_NullIsZero(_CAS_HELP))
+"""The options in Vault mode, where a null `cas` is still a check."""
+
 PATCH: Mapping[str, Field] = {
     "data": Object("The secret, a JSON object of at most 1 MiB.", secret=True),
-    "options": Object(
-        "Options for the write, such as cas for check-and-set.",
-        members={
-            "cas": Integer(
-                "Check-and-set: write only if this is the current version. 0 requires that the secret has no version.",
-                null_value=0,
-            ),
-            "exists": EXISTS,
-        },
-    ),
+    **_options(Integer(_CAS_HELP)),
 }
 
 ATTRIBUTES: Mapping[str, Field] = {
@@ -273,11 +284,12 @@ def merge_custom_metadata(data: Mapping[str, Any], secret: Secret) -> dict[str, 
 
     Raise InvalidArgument for invalid keys or values, or too many keys.
     """
-    name, form = ("tags", TAGS) if data["custom_metadata"] is None else ("custom_metadata", CUSTOM_METADATA)
+    uses_tags = data["custom_metadata"] is None or (data["tags"] and not data["custom_metadata"])
+    name, form = ("tags", TAGS) if uses_tags else ("custom_metadata", CUSTOM_METADATA)
     if data[name] is None:
         return None
     form.read({key: value for key, value in data[name].items() if value is not None}, name)
-    merged = {key: value for key, value in {**secret.custom_metadata, **data[name]}.items() if value is not None}
+    merged = merge_map(secret.custom_metadata, data[name])
     if len(merged) > max(form.count_max, len(secret.custom_metadata)):  # another protocol may have written more
         raise InvalidArgument(f"{name} can have at most {form.count_max} keys", field=name)
     return merged
