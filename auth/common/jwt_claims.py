@@ -105,6 +105,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         Object(
             "Claims to copy into token metadata: a map from claim name or JSON pointer to metadata key.",
             values=Text("Metadata key that receives the claim's value."),
+            pairs=True,
         ),
         NULL_UNTIL_WRITTEN,
     ] = msgspec.field(default_factory=dict)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from functools import partial
@@ -40,6 +41,8 @@ _ENDPOINTS = {
     "iam": "https://iam.googleapis.com",
     "crm": "https://cloudresourcemanager.googleapis.com",
 }
+_HTTPS = "https://"
+_WITHOUT_SCHEME = re.compile(r"([\w.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]+)?(/.*)?")
 
 _IAM_METADATA = ("project_id", "role", "service_account_id", "service_account_email")
 _GCE_METADATA = (
@@ -65,6 +68,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     compute: str = ""
     iam: str = ""
     crm: str = ""
+    without_scheme: tuple[str, ...] = ()
+    """The endpoints that were written as HOST or HOST:PORT. They are stored as URLs, which every release can use."""
     credentials: Credentials | None = None
     iam_alias: Annotated[
         str,
@@ -104,7 +109,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 _PARAMETERS: Mapping[str, Field] = {
     "custom_endpoint": Object(
-        "Base URLs that replace those of Google's public APIs. An omitted entry keeps its value.",
+        "Base URLs that replace those of Google's public APIs. The default scheme is https. An omitted entry keeps its"
+        " value.",
+        pairs=True,
         members={
             "api": Text("The API that serves the JWT signing keys.", default=None),
             "compute": Text("The Compute Engine API, for looking up instances.", default=None),
@@ -121,8 +128,13 @@ _PARAMETERS: Mapping[str, Field] = {
 async def _from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     before = before or Config()
     sent = {name: url for name, url in (ctx.data["custom_endpoint"] or {}).items() if url is not None}
-    urls = {name: url and check_http_url(url, "custom_endpoint") for name, url in sent.items()}
-    config = msgspec.structs.replace(updated(before, ctx.data), **urls)
+    hosts = {name for name, url in sent.items() if _WITHOUT_SCHEME.fullmatch(url)}
+    urls = {
+        name: url and check_http_url(_HTTPS + url if name in hosts else url, "custom_endpoint")
+        for name, url in sent.items()
+    }
+    without_scheme = tuple(sorted(hosts | (set(before.without_scheme) - sent.keys())))
+    config = msgspec.structs.replace(updated(before, ctx.data), without_scheme=without_scheme, **urls)
     if (text := ctx.data["credentials"]) is not None:
         config = msgspec.structs.replace(config, credentials=read_credentials(text) if text else None)
     elif config.credentials and any(config.endpoint(name) != before.endpoint(name) for name in sent.keys() - {"api"}):
@@ -138,7 +150,7 @@ async def _from_request(ctx: HandlerContext, view: StorageView, before: Config |
 def _response(config: Config) -> dict[str, Any]:
     data = {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, **response(config)}
     if urls := {name: url for name in _ENDPOINTS if (url := getattr(config, name))}:
-        data["custom_endpoint"] = urls
+        data["custom_endpoint"] = urls | {name: urls[name].removeprefix(_HTTPS) for name in config.without_scheme}
     names = ("client_email", "client_id", "private_key_id", "project_id")
     return data | {name: value for name in names if (value := getattr(config.credentials, name, ""))}
 

@@ -51,6 +51,14 @@ def coerce_map(value: Any) -> Any:
     return value
 
 
+def coerce_pairs(value: Any) -> Any:
+    """Convert `KEY=VALUE`, or a list of such strings, to a map. Return any other value unchanged, such as JSON text."""
+    pairs = [value] if isinstance(value, str) and not value.lstrip().startswith("{") else value
+    if isinstance(pairs, list | tuple) and all(isinstance(pair, str) and "=" in pair for pair in pairs):
+        return dict(pair.split("=", 1) for pair in pairs)
+    return value
+
+
 EMPTY: Any = object()
 """As `Field.null_value`: the empty value of the parameter's type."""
 
@@ -339,16 +347,18 @@ class Object(Field):
     values: the type of every value; None for any.
     count_max: the maximum number of keys.
     key_bytes_max: the maximum length of a key.
+    pairs: also accept `KEY=VALUE` strings, which a command line can send.
     """
 
     members: Mapping[str, Field] | None = None
     values: Field | None = None
     count_max: int | None = None
     key_bytes_max: int | None = None
+    pairs: bool = False
     kind: ClassVar[str] = "object"
 
     def read(self, value: Any, name: str) -> Any:
-        value = coerce_map(value)
+        value = coerce_map(coerce_pairs(value) if self.pairs else value)
         if isinstance(value, str) and value.lstrip().startswith("{"):
             raise InvalidArgument(
                 f"{name} must be a JSON object, but KEY=VALUE and KEY=@FILE send a string. Put all parameters in one"
@@ -356,7 +366,8 @@ class Object(Field):
                 field=name,
             )
         if not isinstance(value, dict):
-            raise InvalidArgument(f"{name} must be a JSON object", field=name)
+            forms = "a JSON object or KEY=VALUE" if self.pairs else "a JSON object"
+            raise InvalidArgument(f"{name} must be {forms}", field=name)
         if self.members is not None:
             return parse(value, self.members, within=name)
         if self.count_max is not None and len(value) > self.count_max:
@@ -480,16 +491,13 @@ def nulls_as_empty(
     """Replace each null with its parameter's `null_value`. Raises InvalidArgument for `NotNull`.
 
     Vault reads null as the zero value of the parameter's type. In an action, that mostly has the effect of omitting
-    the parameter, so only the exceptions declare a `null_value`. The same holds for an object's declared members.
+    the parameter, so only the exceptions declare a `null_value`.
 
     clears: also replace the nulls of the parameters that declare none. captures: the names of the path's captures.
     """
     result = dict(data)
     for name, value in data.items():
-        spec = declared.get(name)
-        if members := _members_of(spec, value):
-            result[name] = nulls_as_empty(value, members, clears=False)
-        if value is not None or spec is None:
+        if value is not None or (spec := declared.get(name)) is None:
             continue
         if isinstance(spec.null_value, NotNull):
             if spec.null_value.unless_captured not in captures:
@@ -497,20 +505,6 @@ def nulls_as_empty(
         elif not spec.required and (clears or spec.null_value is not EMPTY):
             result[name] = _null_value(spec)
     return result
-
-
-def has_nulls(data: Mapping[str, Any], declared: Mapping[str, Field]) -> bool:
-    """Return whether a parameter, or a declared member of one, is null."""
-    for name, value in data.items():
-        if value is None:
-            return True
-        if type(value) is dict and (members := _members_of(declared.get(name), value)) and has_nulls(value, members):
-            return True
-    return False
-
-
-def _members_of(spec: Field | None, value: Any) -> Mapping[str, Field] | None:
-    return spec.members if isinstance(spec, Object) and isinstance(value, dict) else None
 
 
 def not_null(name: str) -> InvalidArgument:

@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 from holdfast.common import json_codec
 from holdfast.core.plugin import Field, IfEmpty, Object, Text, Texts
-from holdfast.core.plugin.fields import BLANK, coerce_map, coerce_text, schema_of
+from holdfast.core.plugin.fields import BLANK, coerce_map, coerce_pairs, coerce_text, schema_of
 from holdfast.core.plugin.presentation import POLICY, Reference
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -180,11 +180,7 @@ def _parse_mapping(value: Any) -> dict[str, Any] | None:
             value = json.loads(value)
         except (ValueError, RecursionError):
             return None
-    if isinstance(value, str):
-        value = [value] if value else []
-    if isinstance(value, list | tuple) and all(isinstance(item, str) and "=" in item for item in value):
-        return dict(item.split("=", 1) for item in value)
-    value = coerce_map(value)
+    value = {} if value == "" else coerce_map(coerce_pairs(value))
     return {key: coerce_text(item) for key, item in value.items()} if isinstance(value, dict) else None
 
 
@@ -215,6 +211,7 @@ class Objects(Field):
 class Options(Object):
     """A map of options, with numbers and booleans converted to strings; None if omitted."""
 
+    pairs: bool = True
     kind: ClassVar[str] = "map of strings"
 
     def read(self, value: Any, name: str) -> Any:

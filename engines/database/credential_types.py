@@ -33,6 +33,7 @@ CREDENTIAL_TYPE = Text(
 )
 CREDENTIAL_CONFIG = Object(
     "Options for the generated credentials.",
+    pairs=True,
     members={
         "password_policy": Text(
             "The password policy for this role, instead of the connection's.", default=None, refers_to=PASSWORD_POLICY
