@@ -54,6 +54,7 @@ from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.restore.engine import RepairEngine
 from holdfast.core.shares.limit import LimitRegistry
+from holdfast.core.strict_requests.engine import strict_requests_mount
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.vault_mode.engine import vault_mode_mount
 from holdfast.core.watch.subscription import events_mount
@@ -156,6 +157,7 @@ def build_router(
             *AccessAnalysisEngine(analysis).mounts(),
             *validation_mounts(policies),
             vault_mode_mount(analysis),
+            strict_requests_mount(),
             *quota_mounts(guards.lease_quotas),
             *wrapping_mounts(),
             events_mount(),

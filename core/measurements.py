@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from math import floor, log2
 
 from holdfast.core.request import Response
@@ -54,6 +54,8 @@ class Measurements:
         self.audit_request_failures = 0
         self.audit_response_failures = 0
         self.cache = CacheCounts()
+        self.doubtful_requests = Counter[str]()
+        """The requests that succeeded with a doubtful spelling, by spelling."""
 
     def request_done(self, path: str, response: Response | None, seconds: float) -> None:
         """Record a request, whatever its outcome. response: None if it failed."""

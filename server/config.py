@@ -350,6 +350,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     default_lease_ttl: str | int | float = 0  # 0: the maximum
     insecure_settings: Literal["warn", "forbid"] = "warn"  # see common/insecure.py
     vault_mode: bool = False  # for a new cluster; see core/vault_mode/
+    strict_rules: bool = False  # likewise
+    strict_requests: bool = False  # for a new cluster; see core/strict_requests/
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
     plugin_directory: str = ""  # this and the next six: see server/configuration/binary_plugins.py

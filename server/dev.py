@@ -97,6 +97,8 @@ class DevOptions:
     store_token: bool = False
     kv_v1: bool = False
     vault_mode: bool = False
+    strict_rules: bool = False
+    strict_requests: bool = False
     for_import: bool = False
     tls_only: bool = False
     cert_dir: Path | None = None
@@ -165,6 +167,8 @@ def node_config(folder: Path, options: DevOptions) -> NodeConfig:
         node_id=NODE_ID,
         cluster_name="dev",
         vault_mode=options.vault_mode,
+        strict_rules=options.strict_rules,
+        strict_requests=options.strict_requests,
         data_dir=str(folder / "data"),
         api=ApiConfig(
             bind=format_address(Address(bind.host, port)), advertise=api, tls=tls, tls_optional=not options.tls_only

@@ -210,6 +210,8 @@ def _variables(name: str) -> list[str]:
 @_vault_option("dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token.")
 @_vault_option("dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
 @_vault_option("dev-vault-mode", is_flag=True, help="With -dev: start in Vault mode, which is recommended.")
+@_vault_option("dev-strict-rules", is_flag=True, help="With -dev: keep the stricter policy rules in Vault mode.")
+@_vault_option("dev-strict-requests", is_flag=True, help="With -dev: reject what an empty variable may have widened.")
 @_vault_option("dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @_vault_option(
     "dev-tls-cert-dir",
@@ -244,6 +246,8 @@ def server(context: click.Context, /, config: tuple[Path, ...], **flags: Any) ->
         store_token=not flags["dev_no_store_token"],
         kv_v1=flags["dev_kv_v1"],
         vault_mode=flags["dev_vault_mode"],
+        strict_rules=flags["dev_strict_rules"],
+        strict_requests=flags["dev_strict_requests"],
         tls_only=flags["dev_tls"],
         cert_dir=flags["dev_tls_cert_dir"],
         extra_hosts=flags["dev_tls_san"],

@@ -137,3 +137,8 @@ stores_omission_of_unset_fields = _from(FeatureLevel.V0_7)
 
 orders_restores = _from(FeatureLevel.V0_8)
 """A leader tells a later snapshot from an earlier one, and needs no digests of the records that restores removed."""
+
+# False while a member may run 0.8.0. Remove these with feature level 7.
+
+accepts_final_slashes = _from(FeatureLevel.V0_9)
+"""The leader decodes `Request.has_final_slash`."""

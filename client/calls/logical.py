@@ -68,6 +68,7 @@ def _execute(
         path=text(path, name="path").strip("/"),
         data=encode_object(data) if data else b"",
         ignore_unknown=ignore_unknown,
+        has_final_slash=operation not in (pb.OPERATION_READ, pb.OPERATION_LIST) and path.endswith("/"),
     )
     return Call(_METHOD, request, pb.ExecuteResponse, _to_response, effect, stale=stale)
 
@@ -82,4 +83,5 @@ def _to_response(response: pb.ExecuteResponse) -> LogicalResponse:
         response.lease_duration_s,
         response.renewable,
         decode_object(response.wrap_info),
+        response.doubt,
     )

@@ -40,6 +40,7 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
@@ -55,6 +56,7 @@ from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.requester import Requester, requester_of
+from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.watch.subscription import EVENTS_MOUNT
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
@@ -88,9 +90,14 @@ _CAPTURES = {"name": "Name of the subscription."}
 
 _DESTINATIONS: Mapping[str, Field] = {
     "allowed_hosts": Texts(
-        "Hosts that URLs may name, such as *.example.com or example.com:8443.", default=None, count_max=256
+        "Hosts that URLs may name, such as *.example.com or example.com:8443.",
+        default=None,
+        count_max=256,
+        if_empty=IfEmpty.NOTHING,
     ),
-    "allowed_networks": Networks("CIDR blocks that hosts may resolve to, besides public addresses.", default=None),
+    "allowed_networks": Networks(
+        "CIDR blocks that hosts may resolve to, besides public addresses.", default=None, if_empty=IfEmpty.NOTHING
+    ),
 }
 
 _SUBSCRIPTION: Mapping[str, Field] = {
@@ -102,8 +109,8 @@ _SUBSCRIPTION: Mapping[str, Field] = {
         value_format=presentation.Format.MULTILINE,
     ),
     "format": Text("The form of the messages.", choices=tuple(one.value for one in Format)),
-    "types": Texts("Patterns of the types to send. Empty for all.", default=None, count_max=_GLOBS_MAX),
-    "paths": Texts("Patterns of the paths to report on. Empty for all.", default=None, count_max=_GLOBS_MAX),
+    "types": FilterTexts("Patterns of the types to send, or * for all.", default=None, count_max=_GLOBS_MAX),
+    "paths": FilterTexts("Patterns of the paths to report on, or * for all.", default=None, count_max=_GLOBS_MAX),
     "paused": Boolean("Whether messages wait instead of being sent."),
 }
 
@@ -216,7 +223,7 @@ class NotificationsEngine:
             if (globs := ctx.data[field]) is not None:
                 if any(len(glob) > _GLOB_CHARS_MAX for glob in globs):
                     raise InvalidArgument(f"each of {field} may have {_GLOB_CHARS_MAX} characters", field=field)
-                subscription = replace(subscription, **{field: globs})
+                subscription = replace(subscription, **{field: without_blank(globs)})
         known = (*self._event_types, ADDED, REMOVED)
         if not all(any(matches_glob(one, glob) for one in known) for glob in subscription.types):
             raise InvalidArgument(f"each of types must match one of {', '.join(known)}", field="types")

@@ -51,6 +51,8 @@ from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import BatchRoute, DecisionCache, Session, find_decision
 from holdfast.core.request import Operation, Request, Response
+from holdfast.core.strict_requests.check import reject_doubtful
+from holdfast.core.strict_requests.spellings import may_be_doubtful
 from holdfast.core.tokens import AuthenticatedToken, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
@@ -115,9 +117,12 @@ class Admission:
     async def admit_cached(self, call: Call, txn: Transaction, now: datetime) -> Admitted | None:
         """Admit a request by a cached decision. Raises InvalidArgument for invalid parameters.
 
-        Return None on a cache miss, or if a create has since become an update, or vice versa.
+        Return None on a cache miss, if a create has since become an update or vice versa, and if the request's spelling
+        must be checked.
         """
         request = call.request
+        if may_be_doubtful(request):
+            return None
         if (session := self.decision_cache.find_session(request, txn.cache_get, now)) is None:
             return None
         if call.is_remote and _renews_by_plugin(request, session.token):
@@ -374,6 +379,8 @@ class Admission:
         if route.mount is not None and not route.spec.imports:
             config = route.mount.config
             call.trail.clear_keys = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
+        if call.kind is not CallKind.DELEGATED:  # a dry run may omit parameters
+            await reject_doubtful(self.router, txn, call.request)
         if route.path_spec.own:
             if not token.hash:
                 raise FailedPrecondition("batch tokens have no cubbyhole: use a service token")

@@ -42,6 +42,7 @@ from holdfast.core.plugin.internal.contract import ActionContext, Guard
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
+from holdfast.core.strict_requests.check import reject_doubtful
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
@@ -367,6 +368,7 @@ class ActionRunner:
             decisions = (await admission.authorize(target, token, operation, sudo=sudo)).decisions
             if not target.namespace_path.scope.is_root or target.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
+            await reject_doubtful(admission.router, txn, request)
             if asks:
                 check_authorization(call.approval, decisions, operation.value)
             await call.trail.decision()

@@ -103,6 +103,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
             needs=self.needs,
             lenient=self.lenient,
             ignore_unknown=self.ignore_unknown,
+            has_final_slash=False,
             token="",
             request_id=None,
             wrap_ttl_s=0,

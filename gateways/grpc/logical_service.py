@@ -50,6 +50,8 @@ class LogicalService:
         request = request_of(call, operation, path, data, as_stored=operation is Operation.READ)
         if message.ignore_unknown and operation.writes:
             request = msgspec.structs.replace(request, ignore_unknown=True)
+        if message.has_final_slash and operation.writes:
+            request = msgspec.structs.replace(request, has_final_slash=True)
         response = await self._handle(request)
         return pb.ExecuteResponse(
             data=await json_worker.run_if(is_expensive(response), _data, response),
@@ -60,6 +62,7 @@ class LogicalService:
             lease_duration_s=response.lease_duration_s,
             renewable=response.renewable,
             wrap_info=b"" if response.wrap_info is None else dumps(response.wrap_info).encode(),
+            doubt=response.doubt,
         )
 
 

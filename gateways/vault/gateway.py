@@ -64,6 +64,8 @@ from holdfast.proto.errors import (
 
 NO_STORE = (b"cache-control", b"no-store")
 
+_DOUBT_HEADER = b"x-holdfast-doubtful-request"
+
 HEALTH_PATH = "sys/health"
 UNSEAL_PATH, SEAL_STATUS_PATH = "sys/unseal", "sys/seal-status"
 HELP_PATH = "sys/internal/help/"
@@ -229,6 +231,8 @@ class VaultGateway:
         request = request_of(
             call, parsed.operation, parsed.path, parsed.data, needs=parsed.read_form, lenient=True, as_stored=reads
         )
+        if parsed.has_final_slash:
+            request = msgspec.structs.replace(request, has_final_slash=True)
         try:
             # The proxy's check waits for a leader itself. A retry could reach the deadline, which is a denial.
             if parsed.path in _UNCOUNTED or request.needs == CACHE_CHECK:
@@ -248,6 +252,7 @@ class VaultGateway:
             return build_response(status, Operation.READ, parsed.route, call.id)  # a repeated share is not an error
         if not parsed.route.engine:
             parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
+        doubt = response.doubt
         if VAULT_MODE.get():
             response = adapt_response(response, parsed.operation, parsed.route)
         if (
@@ -257,8 +262,10 @@ class VaultGateway:
         ):
             response = msgspec.structs.replace(response, mount_type="")
         if is_expensive(response):
-            return await json_worker.run(_encode, response, parsed, call)
-        return _encode(response, parsed, call)
+            reply = await json_worker.run(_encode, response, parsed, call)
+        else:
+            reply = _encode(response, parsed, call)
+        return reply._replace(headers=(*reply.headers, (_DOUBT_HEADER, doubt.encode()))) if doubt else reply
 
     async def _is_cacheable(self, parsed: VaultRequest, call: Call, response: Response) -> bool:
         if not proxy_cache.is_checkable(parsed, call, response):
@@ -324,7 +331,10 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
 
 def _with_read_form(parsed: VaultRequest, scope: Scope) -> VaultRequest:
     """Mark a request that has the method HEAD or a trailing slash."""
-    if parsed.path in _UNCOUNTED or not VAULT_MODE.get():
+    if parsed.path in _UNCOUNTED:
+        return parsed
+    parsed = msgspec.structs.replace(parsed, has_final_slash=parsed.operation.writes)
+    if not VAULT_MODE.get():
         return parsed
     form = read_forms.form_of(parsed.operation, parsed.route, has_slash=True, is_head=scope["method"] == "HEAD")
     return msgspec.structs.replace(parsed, read_form=form)

@@ -87,6 +87,8 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
     """See `core/mounts/read_forms.py` and `core/reads/cache_check.py`."""
     may_be_cached: bool = False
     """The request is a GET from Vault Proxy."""
+    has_final_slash: bool = False
+    """See `Request.has_final_slash`."""
 
     def __repr__(self) -> str:
         return f"<VaultRequest {self.operation}>"

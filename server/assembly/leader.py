@@ -9,6 +9,7 @@ from functools import partial
 import holdfast
 from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.restore.records import Declarations
+from holdfast.core.strict_requests.state import store_strict_requests
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.server.assembly.audit import AuditParts
 from holdfast.server.assembly.base import BaseParts
@@ -148,6 +149,10 @@ def _build_snapshots(base: BaseParts, consensus: ConsensusParts, audit: AuditPar
 
 async def _bootstrap(config: NodeConfig, keys: KeyParts, later: Later, txn: Transaction) -> str:
     keys.joining.bootstrap(txn)
-    if config.vault_mode:
-        store_vault_mode(txn, enabled=True)
+    if config.vault_mode or config.strict_rules:
+        store_vault_mode(
+            txn, enabled=config.vault_mode, strict_rules=config.strict_rules, omits_unset=config.vault_mode
+        )
+    if config.strict_requests:
+        store_strict_requests(txn, enabled=True)
     return await later.requests.core.bootstrap(txn)

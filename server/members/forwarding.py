@@ -69,6 +69,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     """Selects `Core.authorize`."""
     unique_name: bool = False
     plugin_headers: tuple[tuple[str, str], ...] = ()
+    has_final_slash: bool = False
     unverified: bool = False
     """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
 

@@ -149,6 +149,8 @@ CLUSTER_SETTINGS: Mapping[str, ClusterSetting] = {
     "default_lease_ttl": _TTL,
     "insecure_settings": _ALL_CLUSTERS,
     "vault_mode": _PLAIN,
+    "strict_rules": _PLAIN,
+    "strict_requests": _PLAIN,
     "outbound_proxy.url": _manual("the outbound_proxy section", compared=bool),
     "plugins": ClusterSetting(
         compared=forms.as_set, needs=lambda names: f"install {', '.join(names)}", across_clusters=True

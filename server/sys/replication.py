@@ -27,12 +27,12 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    Texts,
 )
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.internal.node_actions import OPERATION_TOKEN
 from holdfast.core.restore.records import Declarations
+from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.drill_promotion import DrillPromotion
@@ -115,7 +115,7 @@ _PROMOTE_DRILL = {
 }
 _FILTER = {
     "mode": Text("deny excludes the listed paths; allow excludes all other mounts and namespaces.", required=True),
-    "paths": Texts("The mounts and namespaces to allow or deny, such as secret/ or team-1/."),
+    "paths": FilterTexts("The mounts and namespaces to allow or deny, such as secret/ or team-1/."),
 }
 STOP_WRITES_S_MIN = 10
 
@@ -419,7 +419,8 @@ class ReplicationPaths:
     async def _set_filter(self, ctx: ActionContext) -> Response:
         if ctx.data["mode"] not in ("allow", "deny"):
             raise InvalidArgument("mode must be allow or deny", field="mode")
-        await self._filters.set(ctx.fields["id"], ctx.data["paths"], allow=ctx.data["mode"] == "allow")
+        paths = without_blank(ctx.data["paths"])
+        await self._filters.set(ctx.fields["id"], paths, allow=ctx.data["mode"] == "allow")
         return Response(data=await self._filters.describe(ctx.fields["id"]))
 
     async def _no_filter(self, ctx: ActionContext) -> Response:

@@ -24,6 +24,7 @@ from prometheus_client.registry import Collector
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
 from holdfast.core.outbound.resources import Resources
 from holdfast.core.shares.limit import LimitRegistry
+from holdfast.server.telemetry.doubtful_requests import DoubtfulRequestCollector
 from holdfast.server.telemetry.limits import LimitCollector
 from holdfast.server.telemetry.outbound import OutboundCollector
 from holdfast.server.telemetry.vault_aliases import VaultAliases, declare_counters
@@ -123,6 +124,7 @@ class Metrics:
         self._registry.register(self.calls)
         self.process = ProcessMeter()
         self._registry.register(self.process)
+        self._registry.register(DoubtfulRequestCollector(self.process.core))
         self.limits = LimitRegistry(in_worker=in_worker)
         self._registry.register(LimitCollector(self.limits))
         self._outbound = OutboundCollector()

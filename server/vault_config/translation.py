@@ -104,6 +104,8 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         **_read_plugins(top),
         "insecure_settings": top.text("insecure_settings"),
         "vault_mode": _read_vault_mode(top),
+        "strict_rules": top.flag("strict_rules"),
+        "strict_requests": top.flag("strict_requests"),
     }
     ui = _read_ui(top)
     top.finish()

@@ -138,6 +138,8 @@ max_lease_ttl: The maximum TTL of tokens and leases whose mount sets none; 1m to
 default_lease_ttl: The TTL of tokens and leases whose request, role and mount set none; at most `max_lease_ttl`. 0 means the maximum; in vault.hcl, at most `768h`. The leader's value applies.
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
 vault_mode: Whether a cluster that this node initializes starts in [Vault mode](vault-mode.md). It has no effect on an existing cluster.
+strict_rules: Whether a cluster that this node initializes keeps the stricter [rules for lists and templates](vault-mode.md#strict-rules) in Vault mode. It has no effect on an existing cluster.
+strict_requests: Whether a cluster that this node initializes rejects [doubtful spellings](strict-requests.md). It has no effect on an existing cluster.
 plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
 plugin_directory: The directory of [binary plugins](../operations/plugins.md). Without it, none runs.
 plugin_user: The user that runs binary plugins, as a name or `UID:GID`. It must differ from the node's user and group.

@@ -44,6 +44,8 @@ from holdfast.client.system import require_unix
 )
 @click.option("--dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
 @click.option("--dev-vault-mode", is_flag=True, help="With -dev: start in Vault mode, which is recommended.")
+@click.option("--dev-strict-rules", is_flag=True, help="With -dev: keep the stricter policy rules in Vault mode.")
+@click.option("--dev-strict-requests", is_flag=True, help="With -dev: reject what an empty variable may have widened.")
 @click.option("--dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @click.option(
     "--dev-tls-cert-dir",

@@ -1,0 +1,157 @@
+"""The setting `strict_requests`, and where a doubtful request is rejected, logged and counted."""
+
+import re
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from structlog.testing import capture_logs
+from support.checkout import ROOT
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.feature_levels import set_level
+from support.node.leader_and_follower import Pair
+from support.node.workers import node_with_workers
+
+from holdfast.core.audit import AuditBroker
+from holdfast.core.measurements import Measurements
+from holdfast.core.pipeline import response_codec
+from holdfast.core.request import Request, Response
+from holdfast.core.strict_requests.spellings import Spelling
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented
+from holdfast.server.members.forwarding import decode_request, encode_request
+from holdfast.storage.feature_level import FeatureLevel
+
+PATH = "sys/config/strict-requests"
+CREATE = "auth/token/create"
+ACCESS_KEY = "auth/token/access-key"
+
+
+async def strict_node(**settings: Any) -> CoreNode:
+    node = await CoreNode(**settings).bootstrap()
+    await node.ask("update", PATH, {"enabled": True})
+    return node
+
+
+class WiredPair(Pair):
+    """Encodes what its members send each other, as nodes do. sent, returned: the messages."""
+
+    def __init__(self, **leader_settings: Any) -> None:
+        super().__init__(**leader_settings)
+        self.sent: list[bytes] = []
+        self.returned: list[bytes] = []
+
+    async def forward(self, leader_id: str, request: Request) -> Response:
+        self.sent.append(encode_request(request))
+        response = await super().forward(leader_id, decode_request(self.sent[-1], forwarded_by="node-2"))
+        self.returned.append(response_codec.encode(response))
+        return response_codec.decode(self.returned[-1])
+
+
+async def test_setting_is_off_until_a_root_token_turns_it_on() -> None:
+    node = await CoreNode().bootstrap()
+    policy = 'path "*" { capabilities = ["create", "read", "update", "sudo"] }'
+    await node.ask("update", "sys/policies/acl/admin", {"policy": policy})
+    admin = await node.token_by(CREATE, {"policies": ["admin"]})
+    with pytest.raises(PermissionDenied, match="root token"):
+        await node.ask("update", PATH, {"enabled": True}, token=admin)
+    assert await node.ask("read", PATH, token=admin) == {"enabled": False}
+    await node.ask("update", PATH, {"enabled": True})
+    assert await node.ask("read", PATH, token=admin) == {"enabled": True}
+
+
+async def test_nothing_is_stored_below_feature_level_8() -> None:
+    node = await CoreNode().bootstrap()
+    await set_level(node, FeatureLevel.V0_8)
+    keys = set(node.consensus.records)
+    with pytest.raises(FailedPrecondition, match="feature level 8"):
+        await node.ask("update", PATH, {"enabled": True})
+    assert await node.ask("update", PATH, {"enabled": False}) == {"enabled": False}
+    assert set(node.consensus.records) == keys
+
+
+async def test_setting_applies_in_namespaces_which_cannot_change_it() -> None:
+    node = await strict_node()
+    await node.ask("update", "sys/namespaces/team")
+    with pytest.raises(Unimplemented):
+        await node.ask("update", PATH, {"enabled": False}, namespace="team")
+    for path, namespace in ((ACCESS_KEY, "team"), (f"team/{ACCESS_KEY}", "")):
+        with pytest.raises(InvalidArgument, match="strict_requests"):
+            await node.ask("update", path, namespace=namespace)
+
+
+async def test_cached_decision_does_not_let_a_doubtful_request_pass() -> None:
+    node = await strict_node()
+    await node.ask("update", "sys/policies/acl/app", {"policy": 'path "auth/token/*" { capabilities = ["update"] }'})
+    token = await node.token_by(CREATE, {"policies": ["app"]})
+    for _ in range(2):
+        await node.ask("update", CREATE, token=token)
+        await node.ask("update", ACCESS_KEY, {"policies": ["app"]}, token=token)
+    with pytest.raises(InvalidArgument, match="remove the slash"):
+        await node.ask("update", CREATE, token=token, has_final_slash=True)
+    with pytest.raises(InvalidArgument, match="access-key/ROLE"):
+        await node.ask("update", ACCESS_KEY, token=token)
+
+
+async def test_rejection_is_audited_and_only_an_authorized_caller_learns_of_it() -> None:
+    device = RecordingAuditDevice()
+    node = await strict_node(audit=AuditBroker((device,)))
+    stranger = await node.token_by(CREATE, {"policies": ["default"]})
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", ACCESS_KEY, token=stranger)
+    device.entries.clear()
+    with pytest.raises(InvalidArgument):
+        await node.ask("update", ACCESS_KEY)
+    assert device.entries[-1].error
+
+
+async def test_only_a_doubtful_request_that_succeeds_is_logged_and_counted() -> None:
+    measurements = Measurements()
+    node = await CoreNode(measurements=measurements).bootstrap()
+    stranger = await node.token_by(CREATE, {"policies": ["default"]})
+    with capture_logs() as log:
+        with pytest.raises(PermissionDenied):
+            await node.ask("update", CREATE, token=stranger, has_final_slash=True)
+        await node.ask("update", "sys/mounts/secret/tune", {"description": "a"}, has_final_slash=True)
+        await node.ask("update", CREATE, has_final_slash=True, id="7")
+    assert measurements.doubtful_requests == {"final_slash": 1}
+    assert [(line["event"], line["spelling"], line["id"]) for line in log] == [("doubtful_request", "final_slash", "7")]
+
+
+async def test_worker_reports_once_and_rejects() -> None:
+    async with node_with_workers() as node:
+        worker = node.workers[0].core
+        requests = (node.request("update", CREATE, has_final_slash=True), node.request("update", ACCESS_KEY))
+        for request in requests:
+            with capture_logs() as log:
+                assert (await worker.handle(request)).doubt
+            assert [line["event"] for line in log] == ["doubtful_request"]
+        await node.ask("update", PATH, {"enabled": True})
+        for request in requests:
+            with pytest.raises(InvalidArgument, match="strict_requests"):
+                await worker.handle(request)
+
+
+async def test_follower_reports_and_the_leader_rejects() -> None:
+    measurements = Measurements()
+    pair = await WiredPair(measurements=measurements).start()
+    request = pair.follower.request("update", "sys/leases/revoke-prefix/auth/userpass", has_final_slash=True)
+    request = replace(request, lenient=True)
+    assert "whole folder" in (await pair.follower.core.handle(request)).doubt
+    assert not measurements.doubtful_requests
+    await pair.leader.ask("update", PATH, {"enabled": True})
+    with pytest.raises(InvalidArgument, match="strict_requests"):
+        await pair.follower.core.handle(request)
+
+
+async def test_members_exchange_no_new_field_below_feature_level_8() -> None:
+    pair = WiredPair()
+    await pair.start()
+    await set_level(pair.leader, FeatureLevel.V0_8)
+    assert (await pair.follower.respond("update", ACCESS_KEY, has_final_slash=True)).doubt
+    assert b"has_final_slash" not in pair.sent[-1]
+    assert b"doubt" not in pair.returned[-1]
+
+
+def test_manual_has_a_row_for_each_spelling() -> None:
+    page = (ROOT / "docs/reference/strict-requests.md").read_text()
+    assert set(re.findall(r"(?m)^\|.*\| `(\w+)` \|$", page)) == set(Spelling)
