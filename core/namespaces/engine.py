@@ -36,7 +36,8 @@ from holdfast.core.namespaces.table import (
 )
 from holdfast.core.pipeline.follow_up import FollowUpFailed
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.fields import Boolean, Field, Json, Object, Text
+from holdfast.core.plugin.fields import Boolean, Field, Json, Text
+from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import CREATES_ONLY
@@ -60,7 +61,7 @@ _ID_CHARS = 6
 
 
 @dataclass(frozen=True, kw_only=True)
-class _MetadataPatch(Object):
+class _MetadataPatch(MergedMap):
     """A map of strings, in which null removes a key."""
 
     def read(self, value: Any, name: str) -> Any:
@@ -145,7 +146,9 @@ class NamespacesEngine:
                     Operation.READ: OperationSpec(_read, "Read a namespace."),
                     Operation.UPDATE: OperationSpec(_create, "Create a namespace.", _CREATE, presentation=CREATES_ONLY),
                     Operation.PATCH: OperationSpec(
-                        _patch, "Patch a namespace's custom metadata. A null value removes the key.", _METADATA
+                        _patch,
+                        "Patch a namespace's custom metadata. null removes a key, or in place of the map all keys.",
+                        _METADATA,
                     ),
                     Operation.DELETE: OperationSpec(
                         self._delete, "Delete a namespace and permanently delete all its data."
@@ -289,7 +292,8 @@ async def _patch(ctx: HandlerContext, tree: StorageView) -> Response:
     path = _existing(ctx, table)
     record_path = metadata_path(path, _parent(table, path))
     about = NamespaceMetadata.decode(await txn.get(record_path))
-    changed = _merge_metadata(about.custom_metadata, ctx.data["custom_metadata"] or {})
+    patch = ctx.data["custom_metadata"]
+    changed = _merge_metadata(about.custom_metadata, {} if patch is None else patch)
     txn.put(record_path, msgspec.structs.replace(about, custom_metadata=changed).encode())
     return Response(data=await _to_response(txn, table, path))
 
@@ -361,8 +365,8 @@ def _parent(table: Namespaces, path: str) -> Scope:
 
 
 def _merge_metadata(metadata: Mapping[str, str], changes: Mapping[str, Any]) -> dict[str, str]:
-    """Apply a JSON merge patch (RFC 7386) to custom metadata."""
-    changed = {name: value for name, value in {**metadata, **changes}.items() if value is not None}
+    """Apply a JSON merge patch (RFC 7396) to custom metadata."""
+    changed = merge_map(metadata, changes)
     if len(changed) > METADATA_KEYS_MAX or sum(len(k.encode()) + len(v.encode()) for k, v in changed.items()) > (
         METADATA_BYTES_MAX
     ):

@@ -9,11 +9,12 @@ from typing import Any, ClassVar
 
 from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, IfEmpty, Integer, Integers, Object, Text, Texts
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT
+from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import STAGES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -161,7 +162,8 @@ DISPLAYED_SETTINGS = ("key_id", "replica_key_ids")
 SETTINGS_PATCH: Mapping[str, Field] = {
     **SETTINGS,
     "custom_metadata": MergedMap(
-        "Key-value pairs of strings to merge into the custom metadata. null removes a key, or in place of the map all keys."
+        "Key-value pairs of strings to merge into the custom metadata. null removes a key, or in place of the map all"
+        " keys."
     ),
     "tags": MergedMap("Like custom_metadata, but with the length limits of AWS and Azure tags. Values may be empty."),
 }
@@ -259,7 +261,7 @@ SUBKEYS: Mapping[str, Field] = {
 def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
     """Return the `data` object of a patch request. It is required, but may be empty."""
     value = data["data"]
-    if value is None:
+    if value is None or isinstance(value, NullMap):
         raise InvalidArgument('no data provided: send the secret as the object "data"', field="data")
     assert isinstance(value, dict)
     return value
