@@ -24,8 +24,10 @@ from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.threads import RequestThreads
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
+from holdfast.core.pipeline.key_versions import find_key_version
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S, system_default_ttl_s
+from holdfast.core.plugin.internal.context import nobody
 from holdfast.core.plugin.internal.contract import Subrequest
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
@@ -97,7 +99,13 @@ class Contexts:
             mount_uuid=mount.uuid if mount else "",
             moved_from=target.moved_from,
             explain_purge_hold=self.runtime.explain_purge_hold,
+            check_substitution=partial(self.effects.substitution_denial, routed),
+            find_key_version=partial(self._find_key_version, routed, now),
         )
+
+    async def _find_key_version(self, routed: RoutedRequest, now: datetime, key: str) -> int | None:
+        context_of = partial(self.build, auth_mounts=(), now=now, subrequest=nobody)
+        return await find_key_version(self.effects.router, context_of, routed, key)
 
     def _receiver_url(self, forwarded_by: str) -> str:
         """Return the URL of the node that the client called, so that forwarding does not change an OIDC issuer."""

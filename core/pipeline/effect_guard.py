@@ -23,12 +23,14 @@ from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.call import CallKind, Target
 from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.plugin.internal.context import EntryFilter
+from holdfast.core.plugin.internal.substitution import Substitution
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision
-from holdfast.core.policy.effects import describe_denial, matched_by_wildcard
+from holdfast.core.policy.effects import describe_denial, has_same_conditions, matched_by_wildcard
 from holdfast.core.policy.evaluation import Evaluator, FilteredList, Outcome, policy_path
+from holdfast.core.policy.parameters import implied_denial
 from holdfast.core.request import Operation, Request
-from holdfast.core.tokens import AuthenticatedToken
+from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.redacted import Redacted
 
@@ -106,6 +108,40 @@ class EffectGuard:
         decision = await evaluator.decide_effect(route, access, effect, own)
         detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
         return describe_denial(effect, detail) or await self._network_denial(routed.target, route, effect, report=audit)
+
+    async def substitution_denial(self, routed: RoutedRequest, substitution: Substitution) -> str:
+        """Return why the caller may not send its request with a substitution, or "" if it may.
+
+        Implements `HandlerContext.check_substitution`.
+        """
+        if routed.token is NOBODY:
+            return ""
+        route = routed.route
+        request = routed.request
+        evaluator = await self.evaluator(routed.target, routed.token)
+        own = access_request(request, route.mount_path + route.path, request.operation, self.runtime.now())
+        access = msgspec.structs.replace(
+            own,
+            path=route.mount_path + (substitution.path or route.path),
+            data={**request.data, **substitution.parameters},
+            is_approved=not substitution.path,  # the request has met the conditions of its own path
+        )
+        found = evaluator.match(access.path, access.operation)
+        outcome = await evaluator.evaluate(found, access)
+        if outcome.is_denied:
+            return outcome.decision.detail or "the token's policies deny it"
+        if awaited := [decision for decision in outcome.decisions if not decision.allowed]:
+            met = await evaluator.decide(msgspec.structs.replace(own, sudo=route.path_spec.sudo))
+            if not all(has_same_conditions(decision, met) for decision in awaited):
+                return outcome.decision.detail
+        for rule in filter(None, (decision.deciding for decision in outcome.decisions)):
+            if detail := implied_denial(substitution.implied, rule.allowed, rule.denied, route.spec.fields):
+                return detail
+        if substitution.path and routed.target.is_guarded:
+            paths = [effect.full_path(route.mount_path) for effect in outcome.effects]
+            if not await self.network.allows(routed.target, access.path, paths, report=True):
+                return NETWORK_DENIAL
+        return ""
 
     async def allows(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
         """Return whether the caller may send another request, without parameters, to the same mount or, if the path

@@ -99,7 +99,7 @@ async def decide_effect(
             decision = await decide(msgspec.structs.replace(access, is_approved=True))
     elif not (is_strict or effect.check is Check.GRANTED or _applies(effect, decision, own)):
         return _find_overridden_filter(effect, decision, own)
-    elif effect.operation is operation and _has_same_conditions(decision, own):
+    elif effect.operation is operation and has_same_conditions(decision, own):
         decision = await decide(msgspec.structs.replace(access, is_approved=True))
     if rule is not None and (detail := implied_denial(implied, rule.allowed, rule.denied, access.fields)):
         return Decision(Reason.PARAMETER, detail=detail, deciding=rule)
@@ -167,7 +167,7 @@ def _is_among(rule: MergedRules, decision: Decision) -> bool:
     return any(matching.pattern == rule.pattern for matching in decision.considered)
 
 
-def _has_same_conditions(decision: Decision, own: Decision) -> bool:
+def has_same_conditions(decision: Decision, own: Decision) -> bool:
     """Return whether a decision awaits only the MFA or approval that the request's own rule requires too."""
     return (
         decision.reason in (Reason.SECOND_FACTOR, Reason.APPROVAL)

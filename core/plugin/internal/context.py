@@ -15,6 +15,7 @@ from holdfast.core.plugin.effects import Check, CheckEffect, Effect, EffectReque
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.plugin.internal.delegation import Delegate
 from holdfast.core.plugin.internal.generation import Generate
+from holdfast.core.plugin.internal.substitution import Substitution, accept_substitution
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
@@ -145,6 +146,10 @@ async def nobody(operation: Operation, path: str, data: Mapping[str, Any], /) ->
     raise FailedPrecondition("other mounts are not available in this context")
 
 
+async def _no_key_version(key: str) -> int | None:  # noqa: ARG001  (the contract's form)
+    return None
+
+
 @dataclass(frozen=True)
 class Caller:
     """The caller, as an engine sees it. It never includes the token itself.
@@ -260,6 +265,12 @@ class HandlerContext(msgspec.Struct, frozen=True):
     """Runs a function with a random result in a thread, such as key generation."""
     explain_purge_hold: Callable[[], str] = str
     """Returns why `now` is in doubt, or "". While it is, a handler must not destroy data because of its age."""
+    check_substitution: Callable[[Substitution], Awaitable[str]] = accept_substitution
+    """Returns why the caller's rights would not allow this request with another path or other parameters, or "". For
+    built-in engines."""
+    find_key_version: Callable[[str], Awaitable[int | None]] = _no_key_version
+    """Returns the latest version of the transit key "<mount>/<name>", whatever the caller's rights, or None if there is
+    no such key. For built-in engines."""
 
     @property
     def subrequest(self) -> Subrequest:
