@@ -42,7 +42,7 @@ warnings.filterwarnings("ignore", "Attribute's length must be", UserWarning)
 
 USER_ID = x509.ObjectIdentifier("0.9.2342.19200300.100.1.1")
 
-_ATTRIBUTES = {
+SUBJECT_ATTRIBUTES = {
     "country": NameOID.COUNTRY_NAME,
     "province": NameOID.STATE_OR_PROVINCE_NAME,
     "locality": NameOID.LOCALITY_NAME,
@@ -58,7 +58,7 @@ _ATTRIBUTES = {
 }
 VAULT_ORDER, LEGACY_ORDER = "vault", "legacy"
 SUBJECT_ORDERS = {
-    VAULT_ORDER: tuple(_ATTRIBUTES),
+    VAULT_ORDER: tuple(SUBJECT_ATTRIBUTES),
     LEGACY_ORDER: (
         "domain_components",
         *("country", "organization", "ou", "locality", "province", "street_address", "postal_code"),
@@ -412,12 +412,12 @@ def name_of(subject: Subject) -> x509.Name:
         if not value:
             continue
         if attribute == "domain_components":  # ordered; a DN's string form begins with its last attribute
-            parts += [[x509.NameAttribute(_ATTRIBUTES[attribute], item)] for item in reversed(value)]
+            parts += [[x509.NameAttribute(SUBJECT_ATTRIBUTES[attribute], item)] for item in reversed(value)]
             continue
         values = [value] if isinstance(value, str) else dict.fromkeys(value)
         attributes = [
             x509.NameAttribute(
-                _ATTRIBUTES[attribute],
+                SUBJECT_ATTRIBUTES[attribute],
                 item,
                 _string_type(item) if subject.order == VAULT_ORDER else None,
                 _validate=subject.check_lengths,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -15,6 +15,7 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
+from holdfast.engines.pki.issuance import csr_parameters
 from holdfast.engines.pki.issuance import name_validation as names
 from holdfast.engines.pki.issuance.issuance_steps import FORMAT, VALIDITY_FIELDS, sign_and_store
 from holdfast.engines.pki.references import ISSUER_REFERENCE
@@ -145,18 +146,24 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     keys.check_public(public, "csr")
     check_key(role, *keys.type_and_bits(public))
     requested_sans, cn = names.parse_requested_sans(data), data["common_name"]
-    if role.use_csr_common_name:
-        cn = names.csr_common_name(request, use_last=ctx.like_vault) or cn
+    supplied: dict[str, str | Sequence[str]] = {}
+    if role.use_csr_common_name and (csr_name := names.csr_common_name(request, use_last=ctx.like_vault)):
+        cn = supplied["common_name"] = csr_name
     if role.serial_number_source != JSON_ONLY and not data["serial_number"]:
-        data = {**data, "serial_number": names.csr_serial_number(request, use_last=ctx.like_vault)}
+        supplied["serial_number"] = names.csr_serial_number(request, use_last=ctx.like_vault)
+        data = {**data, "serial_number": supplied["serial_number"]}
     warnings: tuple[str, ...] = ()
     if not data["user_ids"]:
         user_ids, warnings = names.csr_user_ids(request, role)
+        user_ids, policy_warnings = await csr_parameters.permitted_user_ids(ctx, user_ids)
+        warnings += policy_warnings
         data = {**data, "user_ids": user_ids}
     if role.use_csr_sans:
         in_csr = names.csr_sans(request)
         others = dict.fromkeys((*(requested_sans.others if ctx.like_vault else ()), *in_csr.others))
         requested_sans = msgspec.structs.replace(in_csr, others=tuple(others))
+        supplied |= csr_parameters.from_sans(in_csr, cn)
+    await csr_parameters.authorize(ctx, supplied)
     cn = names.common_name(role, cn, ctx.caller)
     sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
     plan = CertificateTemplate(public=keys.public_der(public), subject=names.subject(role, data, cn), names=sans)
@@ -175,6 +182,7 @@ async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
     request_der, request = forms.read_csr(ctx.data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
+    await csr_parameters.authorize(ctx, csr_parameters.from_usages(request))
     overrides["key_usage"] = csr_key_usage(request) or ctx.data["key_usage"]
     plan = CertificateTemplate(
         public=keys.public_der(public),

@@ -27,7 +27,7 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import encoding_levels, keys, records
 from holdfast.engines.pki import x509_builder as certificates
-from holdfast.engines.pki.issuance import name_constraints
+from holdfast.engines.pki.issuance import csr_parameters, name_constraints
 from holdfast.engines.pki.issuance import name_validation as names
 from holdfast.engines.pki.issuance.issuance_steps import (
     FORMAT,
@@ -251,6 +251,7 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     request = forms.read_csr(data["csr"])
     public = request.fields.public_key()
     keys.check_public(public, "csr")
+    await csr_parameters.authorize(ctx, _supplied_by_csr(request.fields, data))
     ca_cert = parse_certificate(issuer.certificate)
     warnings = list(name_constraints.request_warnings(data))
     not_after, issuer_not_after = _ca_not_after(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
@@ -338,6 +339,18 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
         await records.load_private_key(view, issuer),
     )
     return Response(data={"certificate": forms.pem(signed), "issuing_ca": forms.pem(issuer.certificate)})
+
+
+def _supplied_by_csr(csr: x509.CertificateSigningRequest, data: Mapping[str, Any]) -> csr_parameters.Parameters:
+    """Return the values that a CA's CSR supplies in place of parameters. Its constraints only restrict the CA."""
+    common_name = names.csr_common_name(csr)
+    if not data["use_csr_values"]:
+        return {} if data["common_name"] else {"common_name": common_name}
+    return {
+        **csr_parameters.from_subject(csr, data),
+        **csr_parameters.from_sans(names.csr_sans(csr), common_name),
+        "key_usage": csr_parameters.from_usages(csr)["key_usage"],
+    }
 
 
 def _with_csr_values(plan: CertificateTemplate, request: forms.Csr, data: Mapping[str, Any]) -> CertificateTemplate:
