@@ -68,6 +68,11 @@ def _key_version(ciphertext: bytes) -> bytes:
     return ciphertext.rpartition(b":")[0]
 
 
+async def _has_latest_version(ctx: HandlerContext, key: str, ciphertext: bytes) -> bool:
+    """Return whether a ciphertext has the latest version of its key. The caller needs no access to the key."""
+    return _key_version(ciphertext) == f"vault:v{await ctx.find_key_version(key)}".encode()
+
+
 def _warning(number: int, cause: str) -> str:
     return f"version {number} was not re-encrypted: {cause}"
 
@@ -77,9 +82,12 @@ async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, num
     record = await view.get(version_data_key(secret, number))
     if record is None:
         raise MissingRecord("a version's data is missing although its metadata exists")
+    has_same_key = secret.versions[number].key == secret.key
+    if has_same_key and await _has_latest_version(ctx, secret.key, record):
+        return None
     plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
     encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
-    if secret.versions[number].key == secret.key and _key_version(encrypted) == _key_version(record):
+    if has_same_key and _key_version(encrypted) == _key_version(record):
         return None
     await transit_decrypt(ctx.subrequest, secret.key, encrypted)  # the only copy must stay readable
     return encrypted

@@ -267,3 +267,17 @@ async def test_setting_the_key_again_reencrypts_with_its_latest_version() -> Non
     await node.ask("update", "secret/metadata/app", {"key": "transit/old"})
     await node.ask("update", "transit/keys/old/config", {"min_decryption_version": 2})
     assert await read_app_secret(node) == {"value": "one"}
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+async def test_setting_the_key_again_without_access_warns_only_after_a_rotation(is_moved: bool) -> None:
+    node = await new_node()
+    if is_moved:
+        await move_transit_twice(node)
+    token = await grant(node)
+    repeat = ("update", "secret/metadata/app", {"key": "transit/old"})
+    assert not (await node.respond(*repeat, token=token)).warnings
+    await node.ask("update", f"{'team/keys' if is_moved else 'transit'}/keys/old/rotate")
+    assert "version 1 was not re-encrypted" in (await node.respond(*repeat, token=token)).warnings[0]
+    await node.ask(*repeat)
+    assert not (await node.respond(*repeat, token=token)).warnings
