@@ -64,6 +64,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
+from holdfast.core.plugin.internal.substitution import Substitution
 from holdfast.core.plugin.names import paced
 from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import (
@@ -74,6 +75,7 @@ from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
     NotFound,
+    PermissionDenied,
 )
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
@@ -285,6 +287,8 @@ class MountsEngine:
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         await _check_local_aliases(ctx, view)
         path, settings = _parse_target(ctx)
+        if settings:
+            path = await _resolve_mount_path(ctx, view)
         await check_no_namespace(view, path)
         table = await mount_table_in(view)
         if path == TOKEN_PATH and settings:
@@ -515,6 +519,8 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     path, settings = _parse_target(ctx)
+    if settings or not ctx.path.startswith(AUTH_PREFIX):  # Vault's `sys/auth/PATH` needs the exact path
+        path = await _resolve_mount_path(ctx, view)
     table = MountTable(await built_in_mounts(view, ctx.scope)) if path in BUILT_IN else await mount_table_in(view)
     mount = _get_mount(table, path)
     if settings:
@@ -674,6 +680,29 @@ def _parse_target(ctx: HandlerContext) -> tuple[str, bool]:
     path_field = ctx.fields["path"]
     head, _, last = path_field.rpartition("/")
     return (f"{base}{head}/", True) if last == _TUNE and head else (f"{base}{path_field}/", False)
+
+
+async def _resolve_mount_path(ctx: HandlerContext, view: StorageView) -> str:
+    """Return the path of the mount that a request reads or tunes. In Vault mode, it may name a path below the mount.
+
+    Raises PermissionDenied unless the caller may send the same request for the mount's own path.
+    """
+    path, settings = _parse_target(ctx)
+    segments = path.removesuffix("/").split("/")
+    if not ctx.like_vault or any(segment.isspace() for segment in segments):
+        return path
+    mounts = (await mount_table_in(view)).mounts
+    parents = ("/".join(segments[:count]) + "/" for count in range(1, len(segments)))
+    found = next((parent for parent in parents if parent in mounts or parent in BUILT_IN), None)
+    if found is None or path in mounts:
+        return path
+    own_path = found if ctx.path.startswith(AUTH_PREFIX) else f"mounts/{found}"
+    own_path = own_path + _TUNE if settings else own_path.removesuffix("/")
+    if denial := await ctx.check_substitution(Substitution(path=own_path)):
+        raise PermissionDenied(
+            f"permission denied: a path below a mount is checked as the mount's own path too, and there {denial}"
+        )
+    return found
 
 
 def _checked_kind(ctx: HandlerContext, path: str) -> Kind:

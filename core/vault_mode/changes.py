@@ -230,7 +230,8 @@ DATA: Sequence[Change] = (
     ),
     Change(
         "null",
-        "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
+        "A parameter that is `null` counts as omitted, except that it clears `custom_metadata` in a patch. A group"
+        " without members or policies has empty lists.",
         "It is the zero value, except for most durations: it clears a stored parameter, and an action may reject it."
         " Such lists begin as `null`.",
         VAULT_ONLY,
@@ -392,6 +393,12 @@ RESPONSES: Sequence[Change] = (
         "unset lists and maps",
         "They are `[]` or `{}`.",
         "They are null where they are in Vault: in roles, PKI issuers, `options`, SSH lookups and a rekey's status.",
+        VAULT_ONLY,
+    ),
+    Change(
+        "paths below a mount",
+        "`sys/mounts/PATH` and the `tune` paths need the exact path of a mount.",
+        "Reading or tuning a path below a mount applies to that mount, if the caller may also do so at its own path.",
         VAULT_ONLY,
     ),
     Change(

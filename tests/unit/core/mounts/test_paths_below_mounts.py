@@ -1,0 +1,99 @@
+"""In Vault mode, the settings of a path below a mount are those of the mount."""
+
+import json
+from contextlib import nullcontext
+from typing import Any
+
+import pytest
+from support.node.core_node import CoreNode
+
+from holdfast.auth.gcp import GcpMethod
+from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied
+
+CHANGE = {"description": "changed"}
+WRITE = {"capabilities": ["read", "update"]}
+SUDO = {"capabilities": ["read", "update", "sudo"]}
+
+
+async def new_node() -> CoreNode:
+    node = await CoreNode(methods=[GcpMethod()]).bootstrap()
+    await node.ask("update", "sys/mounts/team/apps", {"type": "kv"})
+    await node.ask("update", "sys/auth/gcp", {"type": "gcp"})
+    return node
+
+
+async def node_in_vault_mode() -> CoreNode:
+    node = await new_node()
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    return node
+
+
+@pytest.mark.mode_difference("paths below a mount")
+@pytest.mark.parametrize(
+    "mount", ["mounts/team/apps", "mounts/auth/gcp", "auth/gcp", "mounts/auth/token", "auth/token"]
+)
+async def test_path_below_a_mount_is_tuned_and_read(mount: str, applies: bool) -> None:
+    node = await new_node()
+    with nullcontext() if applies else pytest.raises(NotFound):
+        await node.ask("update", f"sys/{mount}/config/a/tune", CHANGE)
+    assert ((await node.ask("read", f"sys/{mount}/tune"))["description"] == "changed") == applies
+    for suffix in ("/tune", ""):
+        is_found = applies and bool(suffix or mount.startswith("mounts/"))  # sys/auth/PATH is exact in Vault too
+        with nullcontext() if is_found else pytest.raises(NotFound):
+            assert (await node.ask("read", f"sys/{mount}/config{suffix}"))["description"] == "changed"
+
+
+@pytest.mark.parametrize(
+    "path", ["team", "team/app", "team/apps-x", "team/apps/ ", "team/apps/ /x", "team/apps//x", "auth"]
+)
+async def test_blank_segment_or_path_outside_a_mount_tunes_nothing(path: str) -> None:
+    node = await node_in_vault_mode()
+    with pytest.raises((NotFound, InvalidArgument)):
+        await node.ask("update", f"sys/mounts/{path}/tune", CHANGE, lenient=True)
+    assert "changed" not in str(await node.ask("read", "sys/mounts"))
+
+
+async def test_enabling_and_disabling_need_the_exact_path() -> None:
+    node = await node_in_vault_mode()
+    with pytest.raises(AlreadyExists):
+        await node.ask("update", "sys/mounts/team/apps/x", {"type": "kv"}, lenient=True)
+    await node.ask("delete", "sys/mounts/team/apps/x", lenient=True)
+    assert "team/apps/" in await node.ask("read", "sys/mounts")
+
+
+@pytest.mark.parametrize(
+    ("mount", "rules", "is_allowed"),
+    [
+        ("mounts/team/apps", {}, False),
+        ("mounts/team/apps", {"mounts/team/apps/tune": WRITE}, True),
+        ("mounts/team/apps", {"mounts/*": WRITE, "mounts/team/apps/tune": {"capabilities": ["deny"]}}, False),
+        ("mounts/team/apps", {"mounts/team/apps/tune": WRITE | {"allowed_parameters": {"options": []}}}, False),
+        ("mounts/auth/gcp", {"mounts/auth/gcp/tune": WRITE}, True),
+        ("mounts/auth/gcp", {"mounts/auth/gcp/tune": WRITE, "auth/gcp/tune": {"capabilities": ["deny"]}}, False),
+        ("auth/gcp", {"auth/gcp/tune": WRITE}, False),
+        ("auth/gcp", {"auth/gcp/tune": SUDO}, True),
+    ],
+)
+async def test_caller_needs_the_rights_for_the_mount_itself(
+    mount: str, rules: dict[str, Any], is_allowed: bool
+) -> None:
+    node = await node_in_vault_mode()
+    paths = {f"sys/{path}": rule for path, rule in {f"{mount}/x/*": SUDO, **rules}.items()}
+    await node.ask("update", "sys/policies/acl/tuner", {"policy": json.dumps({"path": paths})})
+    token = await node.token_by("auth/token/create", {"policies": ["tuner"]})
+    with nullcontext() if is_allowed else pytest.raises(PermissionDenied):
+        await node.ask("update", f"sys/{mount}/x/tune", CHANGE, token=token, lenient=True)
+    assert ((await node.ask("read", f"sys/{mount}/tune"))["description"] == "changed") == is_allowed
+    if not rules:
+        with pytest.raises(PermissionDenied):
+            await node.ask("read", f"sys/{mount}/x/tune", token=token, lenient=True)
+
+
+async def test_network_rule_on_the_mount_itself_applies() -> None:
+    node = await node_in_vault_mode()
+    rule = {"path": "sys/mounts/team/apps/tune", "cidrs": ["10.1.0.0/16"], "mode": "enforced"}
+    await node.ask("update", "sys/network-rules/rule/tuning", rule, remote_address="10.1.0.1:1")
+    request = ("update", "sys/mounts/team/apps/x/tune", CHANGE)
+    await node.ask(*request, lenient=True, remote_address="10.1.0.1:1")
+    with pytest.raises(PermissionDenied):
+        await node.ask(*request, lenient=True, remote_address="192.0.2.1:1")
