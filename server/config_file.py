@@ -19,6 +19,7 @@ import yaml
 
 from holdfast.cluster.seal.providers import credentials as provider_credentials
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
+from holdfast.common.empty_settings import EMPTY_SETTING, find_empty_settings
 from holdfast.common.insecure import FORBIDDEN
 from holdfast.common.yaml_loader import BoundedLoader, load_yaml
 from holdfast.gateways.http import settings as listener_settings
@@ -177,7 +178,9 @@ def _load_files(path: Path, files: Mapping[Path, str], warn: Callable[[str], Non
         config = _validate_translation(translation, path, _folder_of(files))
         warnings = [str(note) for note in translation.warnings]
     else:
-        config, warnings = _validate(_parse_yaml(files[path], path), path, _folder_of(files)), []
+        document = _parse_yaml(files[path], path)
+        config = _validate(document, path, _folder_of(files))
+        warnings = [f"{path}: {field}: {EMPTY_SETTING}" for field in find_empty_settings(document)]
     for warning in (*warnings, *_list_warnings(config, path)):
         warn(warning)
     return config
@@ -185,6 +188,9 @@ def _load_files(path: Path, files: Mapping[Path, str], warn: Callable[[str], Non
 
 def _list_warnings(config: NodeConfig, path: Path) -> list[str]:
     warnings = [f"{path}: {risk.field}: {risk}" for risk in node_risks(config)]
+    listeners = {"api": config.api} | {f"api.listeners[{at}]": one for at, one in enumerate(config.api.listeners)}
+    for section, listener in listeners.items():
+        warnings += [f"{path}: {section}.{field}: {text}" for field, text in listener_settings.find_warnings(listener)]
     if config.initialize is not None and not config.seal.is_declared:  # no error: an existing cluster ignores it
         warnings.append(f"{path}: initialize: {initialize_settings.NEEDS_SEAL}")
     return warnings

@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common.durations import parse_seconds
+from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 
 _PRIVATE_FILE = "write the token to a file that only its consumer can read"
@@ -187,13 +188,18 @@ class Block:
                 continue
             self._known.add(item.key)
             name, read = known[item.key]
-            if item.value.value == "" and read is not text:
-                continue  # configuration generators emit empty values
             try:
-                result[name] = read(_plain(item.value))
+                if item.value.value != "" or read is text:  # configuration generators emit empty values
+                    result[name] = read(_plain(item.value))
             except InvalidValue as wrong:
                 self._blocks.reject((file, item.at), f"{self._named(item.key)} must be {wrong}")
+            else:
+                self._warn_if_empty(file, item)
         return result
+
+    def _warn_if_empty(self, file: str, item: Item) -> None:
+        if is_empty_setting(_plain(item.value)):
+            self._blocks.warn((file, item.at), f"{self._named(item.key)} {EMPTY_SETTING}")
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
         """Yield the nested blocks with this name.
@@ -237,7 +243,10 @@ class Block:
 
     def config(self) -> dict[str, Any]:
         """Return the raw settings of the nested `config` block."""
-        return {item.key: _plain(item.value) for _, item in self.inner("config")._items}  # noqa: SLF001
+        items = self.inner("config")._items  # noqa: SLF001
+        for file, item in items:
+            self._warn_if_empty(file, item)
+        return {item.key: _plain(item.value) for _, item in items}
 
     def has_text(self, name: str) -> bool:
         """Return whether a setting that may also be a block is given as a string."""

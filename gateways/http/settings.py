@@ -120,6 +120,15 @@ def find_problems(settings: ListenerSettings) -> Iterator[tuple[str, str]]:
             yield field, str(error)
 
 
+def find_warnings(settings: ListenerSettings) -> Iterator[tuple[str, str]]:
+    """Yield (field, warning) for each restriction that an empty list turns off."""
+    if settings.x_forwarded_for_authorized_addrs:
+        return
+    for field in ("x_forwarded_for_reject_not_authorized", "x_forwarded_for_reject_not_present"):
+        if getattr(settings, field):
+            yield field, "has no effect without a proxy: list the proxies in x_forwarded_for_authorized_addrs"
+
+
 def _find_tls_problems(settings: ListenerSettings) -> Iterator[tuple[str, str]]:
     if settings.tls_optional:
         yield "tls_optional", "is for development mode only; add a second listener with tls_disable instead"

@@ -18,7 +18,10 @@ def read_audit(top: Block) -> dict[str, Any]:
 
 def _read_device(block: Block) -> dict[str, Any]:
     device = {"type": block.label, "path": block.title, "description": block.text("description")}
-    options = {key: inner.text(key) for inner in block.blocks("options", name="audit.options") for key in inner.keys}
+    options: dict[str, str] = {}
+    for inner in block.blocks("options", name="audit.options"):
+        options |= {key: inner.text(key) for key in inner.keys}
+        inner.finish()
     block.flag("local")  # every declared device is local
     block.explain("", "is now an entry of audit.devices")
     block.finish()

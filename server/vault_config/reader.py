@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.common import sockaddr
+from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 from holdfast.proto.errors import InvalidArgument
@@ -92,6 +93,7 @@ class Block:
         self._position = position
         self._items: dict[str, list[tuple[Source, Item]]] = {}
         self._read: set[str] = set()
+        self._from_environment: set[str] = set()
         for source, item in items:
             self._items.setdefault(item.key.lower(), []).append((source, item))
 
@@ -144,6 +146,7 @@ class Block:
             name, from_environment = self.reader.variable(variable)
             if from_environment:
                 self.explain(key, f"taken from the environment variable {name}")
+                self._from_environment.add(key)
                 return from_environment
         return text
 
@@ -223,12 +226,15 @@ class Block:
         return blocks
 
     def finish(self) -> None:
-        """Warn about, or reject, each setting that was not read.
+        """Warn about each setting that was read and is empty. Warn about, or reject, each setting that was not read.
 
-        One that is false or empty asks for nothing. It is never rejected, and is reported only if it is unknown.
+        An unread one that is false or empty asks for nothing. It is never rejected, and is reported only if it is
+        unknown.
         """
         for key, items in self._items.items():
             if key in self._read:
+                if key not in self._from_environment and is_empty_setting(_plain(items[-1][1].value)):
+                    self.warn(key, EMPTY_SETTING)
                 continue
             setting = f"{self.name}.{key}".lstrip(".")
             if not any(_requests_something(_plain(item.value)) for _, item in items):
