@@ -10,13 +10,12 @@ from typing import Any
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.input.times import parse_time
-from holdfast.client.cli.kv.folders.folder import BATCH_SIZE, Folder, open_folder, process
-from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting
+from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
+from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting, showing_if_unfinished
 from holdfast.client.cli.kv.pages import count_secrets
-from holdfast.client.cli.kv.paths import SecretLocation
 from holdfast.client.cli.output.formats import timestamp
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 _Details = dict[str, Any]
 
@@ -32,34 +31,41 @@ class _Action:
     skipped: str
     select: Callable[[_Details], list[_Details]] | None
     """Picks the versions from a secret's metadata. None on version 1."""
-    apply: Callable[[SecretLocation, list[int]], object]
+    apply: Callable[[str, list[int]], object]
+    """Changes these versions of the secret with this name."""
+    show: Callable[[Report], None]
+    """Prints the outcome, also of an unfinished command."""
     is_permanent: bool = False
 
 
 def delete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
     """Soft-delete the current version of each secret or, on version 1, delete each secret permanently."""
     with open_folder(app, mount, path) as folder:
-        client = folder.client
+        first_times: list[datetime] = []
 
-        def soft_delete(location: SecretLocation, versions: list[int]) -> None:
-            try:
-                client.kv.delete(location.name, versions, mount=location.mount)
-            except PermissionDenied:  # a policy may grant only the deletion of the current version
-                client.kv.delete(location.name, mount=location.mount)
+        def soft_delete(name: str, _versions: list[int]) -> None:
+            may_be_first = not first_times
+            location = folder.locate(name)
+            # A request to delete/ could name the version, but would bypass the rules on data/ that protect a secret.
+            folder.client.kv.delete(location.name, mount=location.mount)
+            if may_be_first:  # ask now, because the command may end in an outage
+                first_times.extend(_read_deletion_times(folder, name))
 
-        def delete(location: SecretLocation, _versions: list[int]) -> None:
-            client.logical.delete(location.path)
+        def delete(name: str, _versions: list[int]) -> None:
+            folder.client.logical.delete(folder.locate(name).path)
+
+        def show(report: Report) -> None:
+            since = timestamp(min(first_times, default=None)) if folder.location.versioned else None
+            report.show(preview=flags["preview"], since=since)
+            if since:
+                undo = f"holdfast kv undelete -recursive{app.target_flags()} -since={since}"
+                app.print_message(f"To undo this, run `{undo}` on the same folder.")
 
         if folder.location.versioned:
-            action = _Action("delete", "Deleted", "already deleted", _select_readable, soft_delete)
+            action = _Action("delete", "Deleted", "already deleted", _select_readable, soft_delete, show)
         else:
-            action = _Action("delete", "Permanently deleted", "", None, delete, is_permanent=True)
-        report = _run(app, folder, action, flags)
-        since = _find_first_deletion(folder, report) if folder.location.versioned else None
-    report.show(preview=flags["preview"], since=since)
-    if since:
-        app.print_message(f"To undo this, run `holdfast kv undelete -recursive -since={since}` on the same folder.")
-    report.require_complete()
+            action = _Action("delete", "Permanently deleted", "", None, delete, show, is_permanent=True)
+        _run(app, folder, action, flags)
 
 
 def undelete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
@@ -81,12 +87,14 @@ def undelete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -
     with open_folder(app, mount, path) as folder:
         _require_versioning(folder)
 
-        def undelete(location: SecretLocation, versions: list[int]) -> None:
+        def undelete(name: str, versions: list[int]) -> None:
+            location = folder.locate(name)
             folder.client.kv.undelete(location.name, versions, mount=location.mount)
 
-        report = _run(app, folder, _Action("undelete", "Undeleted", "left as they are", select, undelete), flags)
-    report.show(preview=flags["preview"], since=timestamp(since))
-    report.require_complete()
+        def show(report: Report) -> None:
+            report.show(preview=flags["preview"], since=timestamp(since))
+
+        _run(app, folder, _Action("undelete", "Undeleted", "left as they are", select, undelete, show), flags)
 
 
 def destroy_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
@@ -94,15 +102,17 @@ def destroy_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) ->
     with open_folder(app, mount, path) as folder:
         _require_versioning(folder)
 
-        def destroy(location: SecretLocation, versions: list[int]) -> None:
+        def destroy(name: str, versions: list[int]) -> None:
+            location = folder.locate(name)
             for start in range(0, len(versions), _VERSIONS_PER_REQUEST):
                 part = versions[start : start + _VERSIONS_PER_REQUEST]
                 folder.client.kv.destroy(location.name, part, mount=location.mount)
 
-        action = _Action("destroy", "Destroyed", "already destroyed", _select_stored, destroy, is_permanent=True)
-        report = _run(app, folder, action, flags)
-    report.show(preview=flags["preview"])
-    report.require_complete()
+        def show(report: Report) -> None:
+            report.show(preview=flags["preview"])
+
+        action = _Action("destroy", "Destroyed", "already destroyed", _select_stored, destroy, show, is_permanent=True)
+        _run(app, folder, action, flags)
 
 
 def _require_versioning(folder: Folder) -> None:
@@ -126,8 +136,8 @@ def _select_stored(details: _Details) -> list[_Details]:
     return [version for version in details["versions"] if not version["destroyed"]]
 
 
-def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) -> Report:
-    """Preview an action and, unless only that was requested, have it confirmed and apply it."""
+def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) -> None:
+    """Preview an action and, unless only that was requested, have it confirmed and apply it. Show the outcome."""
 
     def plan(name: str) -> tuple[str, str, Result]:
         """Return the name, the ID, which a recreated secret does not keep, and the planned result."""
@@ -144,7 +154,7 @@ def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) ->
             if (again := plan(name)) != planned:
                 result.fail(again[2].error or CHANGED)
                 return
-            action.apply(folder.locate(name), result.facts.get("versions", []))
+            action.apply(name, result.facts.get("versions", []))
             result.status = Status.DONE
 
     names, failures = folder.walk(app)
@@ -155,10 +165,11 @@ def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) ->
         loss = f"This permanently {action.verb}s {count_secrets(len(changes))} below {folder.location.path}/."
         has_flag = bool(flags.get("permanent"))
         report.confirm(yes=flags["yes"], loss=loss if action.is_permanent else "", flag="-permanent", has_flag=has_flag)
-        with report.applying():
+        with showing_if_unfinished(lambda: action.show(report)):
             for _ in process(apply, changes, action.past, len(changes)):
                 pass
-    return report
+    action.show(report)
+    report.require_complete()
 
 
 def _describe_versions(result: Result, versions: list[_Details]) -> None:
@@ -172,12 +183,9 @@ def _describe_versions(result: Result, versions: list[_Details]) -> None:
         result.description += f", deleted at {versions[0]['deletion_time']}"
 
 
-def _find_first_deletion(folder: Folder, report: Report) -> str | None:
-    """Return when the command deleted its first secret, by the cluster's clock."""
-    times: list[datetime] = []
+def _read_deletion_times(folder: Folder, name: str) -> list[datetime]:
+    """Return when the current version was deleted, by the cluster's clock. The list is empty if that is unknown."""
     with contextlib.suppress(HoldfastError):
-        for result in report.having(Status.DONE)[:BATCH_SIZE]:
-            details = folder.read_details(result.path.removeprefix(f"{folder.location.path}/"))
-            deleted = [version for version in _select_current(details) if not version["has_value"]]
-            times += [datetime.fromisoformat(when) for version in deleted if (when := version["deletion_time"])]
-    return timestamp(min(times, default=None))
+        deleted = [version for version in _select_current(folder.read_details(name)) if not version["has_value"]]
+        return [datetime.fromisoformat(when) for version in deleted if (when := version["deletion_time"])]
+    return []

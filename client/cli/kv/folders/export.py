@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -11,15 +12,19 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import format_of
 from holdfast.client.cli.data_files.folder_document import Entry, format_document
+from holdfast.client.cli.doubtful import OnStrict, report_doubtful
 from holdfast.client.cli.flags import mount_option
 from holdfast.client.cli.groups import SETTINGS, Command
-from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
+from holdfast.client.cli.kv.folders.folder import Current, Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import Report, Result, Status, attempting
 from holdfast.client.cli.kv.output_file import create_output
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
-from holdfast.client.cli.output.formats import Format
+from holdfast.client.cli.output.formats import Format, plain
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
+
+_WRAPPER_KEYS = ("value", "value_base64")
+"""The only key of a secret that AWS and Azure clients read as a plain string, or as bytes."""
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -48,6 +53,7 @@ def export(app: App, path: str, file: str, force: bool, mount: str) -> int:  # n
         if file == "-":
             for text in format_document(entries, "yaml" if app.format is Format.YAML else "json"):
                 click.echo(text.encode(), nl=False)
+            app.print_target()
             click.echo(report.format(preview=False), err=True)
         else:
             try:
@@ -63,10 +69,19 @@ def export(app: App, path: str, file: str, force: bool, mount: str) -> int:  # n
 def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> None:
     with create_output(file, force=force) as output:
         output.file.writelines(text.encode() for text in texts)
-        if (failures := report.having(Status.FAILED)) and Path(file).expanduser().exists():
+        replaces = Path(file).expanduser().exists()
+        if replaces and (failures := report.having(Status.FAILED)):
+            report.app.print_target()
             click.echo("\n".join(failure.format() for failure in failures), err=True)
             raise FailedPrecondition(
                 f"the export is incomplete, so {file} was not replaced. Correct the causes, or choose another file."
+            )
+        if replaces and not report.having(Status.DONE):
+            report_doubtful(
+                report.app,
+                f"no secret in the folder has a current value, so an empty document replaces {file}",
+                "export to a new file to keep the previous export",
+                on_strict=OnStrict.CONFIRM,
             )
         output.sync()
         output.keep()
@@ -74,12 +89,16 @@ def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> No
 
 def _read_entries(app: App, folder: Folder, results: list[Result]) -> Iterator[Entry]:
     """Yield the secrets that have a value, and add the result of each path to `results`."""
+    ambiguous: list[str] = []
 
     def read(name: str) -> tuple[Result, Entry | None]:
         with attempting(Result(folder.locate(name).path, "export", Status.SKIPPED)) as result:
-            if (data := folder.read(name).data) is not None:
+            current = folder.read(name)
+            if current.data is not None:
+                if _resembles_wrapper(folder, name, current):
+                    ambiguous.append(result.path)
                 result.status = Status.DONE
-                return result, Entry(name, data)
+                return result, Entry(name, current.data)
         return result, None
 
     names, failures = folder.walk(app)
@@ -88,3 +107,20 @@ def _read_entries(app: App, folder: Folder, results: list[Result]) -> Iterator[E
         results.append(result)
         if entry is not None:
             yield entry
+    for path in sorted(ambiguous):
+        app.caution(
+            f"after an import, AWS and Azure clients would get the only value of {plain(path)}, not its JSON. To keep"
+            " that, use `holdfast kv copy`."
+        )
+
+
+def _resembles_wrapper(folder: Folder, name: str, current: Current) -> bool:
+    """Return whether a secret is JSON text that looks like the wrapper of a string or a file: `{"value": "x"}`."""
+    data = current.data or {}
+    value = next((data[key] for key in _WRAPPER_KEYS if key in data), None)
+    if not folder.location.versioned or len(data) != 1 or not isinstance(value, str):
+        return False
+    with suppress(PermissionDenied, NotFound):  # the data was read, so the export has it
+        stored = folder.client.logical.read(folder.locate(name).api_path("data"), {"details": True}).data or {}
+        return bool(stored["metadata"]["version"] == current.version and stored.get("text", value) != value)
+    return False

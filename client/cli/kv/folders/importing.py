@@ -19,9 +19,10 @@ from holdfast.client.cli.data_files.folder_document import Entry, read_document,
 from holdfast.client.cli.flags import mount_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
-from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting
+from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting, showing_if_unfinished
 from holdfast.client.cli.kv.folders.retention import Retention
 from holdfast.client.cli.kv.pages import preview_option
+from holdfast.client.cli.kv.paths import short_path_hint
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 
@@ -66,6 +67,8 @@ def import_(app: App, /, path: str, file: str, mount: str, **flags: bool) -> Non
     """
     source = "standard input" if file == "-" else file
     with _open_document(file) as document, open_folder(app, mount, path) as folder:
+        if hint := short_path_hint(folder.location):
+            app.caution(hint)
         importer = _Importer(app, folder, overwrites=flags["overwrite"], shows_values=flags["show_values"])
         plans = list(process(importer.compare, read_document(document, source), "Compared", None))
         report = Report(app, "import", "Imported", "unchanged", [plan.result for plan in plans])
@@ -73,7 +76,7 @@ def import_(app: App, /, path: str, file: str, mount: str, **flags: bool) -> Non
             loss = _describe_loss(folder, changes)
             has_flag = flags["prune"] or not folder.location.versioned  # only -overwrite plans a loss there
             report.confirm(yes=flags["yes"], loss=loss, flag="-prune", has_flag=has_flag)
-            with report.applying():
+            with showing_if_unfinished(lambda: report.show(preview=False)):
                 writes = _find_writes(read_document(document, source), plans, source)
                 for _ in process(importer.write, writes, "Imported", len(changes)):
                     pass

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator
+import signal
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -13,6 +14,7 @@ import click
 from holdfast.client.cli.app import App
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.kv.pages import count_secrets
+from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
 from holdfast.client.cli.output.errors import Declined, RequestDenied
 from holdfast.client.cli.output.formats import Format, plain
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
@@ -65,6 +67,21 @@ def attempting(result: Result) -> Iterator[Result]:
         result.fail(error.message)
 
 
+@contextmanager
+def showing_if_unfinished(show: Callable[[], None]) -> Iterator[None]:
+    """Show what was done if an error or a signal ends the command early."""
+    try:
+        with raising_on_termination():
+            yield
+    except BaseException as ending:
+        try:
+            show()
+        finally:  # after SIGHUP, the terminal may be gone
+            if isinstance(ending, Terminated):
+                signal.raise_signal(ending.args[0])
+        raise
+
+
 @dataclass
 class Report:
     """The results of a command."""
@@ -90,6 +107,8 @@ class Report:
         app = self.app
         asks = app.interactive and not yes and not app.follows(Difference.PROMPTS)
         is_refused = bool(loss) and not (asks or has_flag)
+        if is_refused:  # a prompt names the target itself
+            app.print_target()
         if asks or is_refused:
             click.echo(self.format(preview=True), err=True)
             self.is_plan_shown = True
@@ -97,17 +116,9 @@ class Report:
             raise Declined(f"{loss} Nothing was done. Add {flag} to confirm it.")
         app.confirm(loss or "This applies the changes above.", yes=yes)
 
-    @contextmanager
-    def applying(self) -> Iterator[None]:
-        """Show what was done if the command ends early."""
-        try:
-            yield
-        except BaseException:
-            self.show(preview=False)
-            raise
-
     def show(self, *, preview: bool, **facts: Any) -> None:
-        """Print the results in the selected format."""
+        """Print the results in the selected format, and their cluster and namespace on standard error."""
+        self.app.print_target()
         if self.app.format is Format.TABLE:
             click.echo(self.format(preview=preview))
             return

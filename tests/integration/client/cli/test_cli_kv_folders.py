@@ -1,6 +1,7 @@
 """`kv export`, `kv import`, the recursive deletions and binary files, against real nodes."""
 
 import base64
+import contextlib
 import json
 import os
 import re
@@ -43,10 +44,10 @@ class Mount:
         self.holdfast(f"secrets enable -path={name} -version={version} kv")
 
     def __call__(self, line: str, code: int = 0, **more: str) -> str:
-        """Run a `kv` command, and return both of its output streams."""
+        """Run a `kv` command, and return both of its output streams without the line that names the target."""
         ended = self.holdfast.run("kv " + re.sub(r"\bM\b", self.name, line), **more)
         assert ended.code == code, (line, ended)
-        return (ended.out + ended.err).replace(self.name, "M")
+        return (ended.out + re.sub(r"(?m)^Target: .*\n", "", ended.err)).replace(self.name, "M")
 
     def load(self, document: dict[str, Any], flags: str = "", code: int = 0, **more: str) -> str:
         Path("in.json").write_text(json.dumps(document))
@@ -138,6 +139,44 @@ def test_export_replaces_a_file_only_with_force(kv: Mount) -> None:
     assert Path("out.json").read_text() == "old"
     kv("export -force M/app out.json")
     assert stat.S_IMODE(Path("out.json").stat().st_mode) == 0o600
+
+
+def test_empty_export_over_a_file_warns(kv: Mount) -> None:
+    kv("export M/app out.json")
+    assert "Warning" not in kv("export -force M/app out.json")
+    kv("delete -recursive M/app")
+    assert "Warning" not in kv("export -force M/app new.json")
+    assert "an empty document replaces out.json" in kv("export -force M/app out.json")
+    assert Path("out.json").read_text() == "{}\n"
+
+
+def test_empty_export_replaces_no_file_under_strict_requests(kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
+    kv("export M/app out.json")
+    kv("delete -recursive M/app")
+    monkeypatch.setattr("holdfast.client.cli.doubtful.ask_strict_requests", lambda _app: True)
+    assert "Nothing was done" in kv("export -force M/app out.json", 1)
+    assert json.loads(Path("out.json").read_text()) == SECRETS
+
+
+def test_export_names_exactly_the_secrets_that_aws_would_read_differently(kv: Mount) -> None:
+    objects = [{key: value} for key in ("value", "value_base64", "other") for value in ("x", "eA==", '{"a":1}', 5)]
+    objects.append({"value": "x", "other": "y"})
+    texts = ["x", "eA==", *map(json.dumps, objects)]
+    bodies = [*({"data": data} for data in objects), *({"text": text} for text in texts), {"binary": "eA=="}]
+    for number, body in enumerate(bodies):
+        kv.client.logical.write(f"{kv.name}/data/old/{number}", body)
+    warned = re.findall(r"the only value of M/old/(\d+),", kv("export M/old out.json"))
+    kv("import M/new out.json")
+
+    def read_as_aws(path: str) -> object:
+        stored = kv.client.logical.read(f"{kv.name}/data/{path}", {"details": True}).data
+        with contextlib.suppress(KeyError, ValueError):
+            return json.loads(stored["text"])
+        return stored.get("text"), stored.get("binary")
+
+    changed = {str(n) for n in range(len(bodies)) if read_as_aws(f"old/{n}") != read_as_aws(f"new/{n}")}
+    assert changed
+    assert set(warned) == changed
 
 
 def test_export_omits_secrets_without_a_current_value(kv: Mount) -> None:
@@ -235,6 +274,24 @@ def test_import_reads_standard_input_in_a_namespace(holdfast: Holdfast) -> None:
     holdfast("kv import -ns=folders team/apps -", stdin=yaml.safe_dump(SECRETS))
     assert yaml.safe_load(holdfast("kv export -ns=folders -format=yaml -mount=team/apps / -")) == SECRETS
     assert "Deleted 3 secrets" in holdfast("kv delete -ns=folders -recursive team/apps")
+
+
+EXPORTED_BY_0_8 = {
+    "json": '{\n  "file": {\n    "value_base64": "eA=="\n  },\n  "text": {\n    "value": "007"\n  }\n}\n',
+    "yaml": "file:\n  value_base64: eA==\ntext:\n  value: '007'\n",
+}
+
+
+@pytest.mark.parametrize("file_format", EXPORTED_BY_0_8)
+def test_released_document_imports_as_a_string_and_a_file(kv: Mount, file_format: str) -> None:
+    kv("import M/old -", stdin=EXPORTED_BY_0_8[file_format])
+    assert kv.client.logical.read(f"{kv.name}/data/old/file", {"details": True}).data["binary"] == "eA=="
+    assert kv.client.logical.read(f"{kv.name}/data/old/text", {"details": True}).data["text"] == "007"
+
+
+def test_import_into_an_api_path_warns(kv: Mount) -> None:
+    assert "Unless that is a folder, use M/x." in kv("import -preview M/data/x in.json")
+    assert "Warning" not in kv("import -preview M/x in.json")
 
 
 @pytest.mark.parametrize("bad", [{"../escape": {"a": "1"}}, {"a/" * 600 + "a": {"a": "1"}}, {"empty": {}}])
@@ -335,6 +392,89 @@ def test_delete_is_reversible_and_undelete_takes_only_newer_deletions(kv: Mount)
     assert kv.dump().keys() == {"shop", "shop/db"}
 
 
+@pytest.mark.parametrize("output", ["table", "json"])
+@pytest.mark.parametrize(("ending", "code"), [(KeyboardInterrupt(), -2), (Unavailable("the cluster is down"), 2)])
+def test_unfinished_deletion_prints_its_since(
+    kv: Mount, monkeypatch: pytest.MonkeyPatch, ending: BaseException, code: int, output: str
+) -> None:
+    kv.load({f"s{n:02}": {"a": "1"} for n in range(20)})
+    kv("delete M/app/top")
+    before = kv.dump()
+    read_details = Folder.read_details
+
+    def end_after_some_deletions(*_arguments: object) -> None:
+        def fail(_folder: Folder, name: str) -> dict[str, Any]:
+            if name == "s10" or failed:
+                failed.append(name)
+                raise ending
+            return read_details(_folder, name)
+
+        patch.setattr(Folder, "read_details", fail)
+
+    failed: list[str] = []
+    with monkeypatch.context() as patch:
+        during_confirmation(patch, end_after_some_deletions)
+        printed = kv(f"delete -recursive -format={output} M/app", code)
+    assert 0 < len(kv.dump()) < len(before)
+    since = re.search(r'(?:-since=|"since": ")([^`"]+)', printed)[1]
+    kv(f"undelete -recursive -since={since} M/app")
+    assert kv.dump() == before
+
+
+TERMINATING = """
+import os, signal, sys
+from holdfast.client.api import Kv
+from holdfast.client.cli.main import main
+
+delete = Kv.delete
+
+def delete_and_terminate(self, path, **flags):
+    delete(self, path, **flags)
+    if path == "app/top":
+        os.kill(os.getpid(), signal.SIGTERM)
+
+Kv.delete = delete_and_terminate
+main()
+"""
+
+
+def test_terminated_deletion_prints_its_since(kv: Mount, running: Running) -> None:
+    command = [sys.executable, "-c", TERMINATING, "kv", "delete", "-recursive", f"{kv.name}/app"]
+    ended = subprocess.run(command, env=environment(running), capture_output=True, text=True, check=False, timeout=120)
+    assert ended.returncode == -signal.SIGTERM
+    kv(f"undelete -recursive {re.search(r'-since=[^`]+', ended.stdout)[0]} M/app")
+    assert kv.dump() == SECRETS
+
+
+def test_previews_prompts_summaries_and_the_hint_name_the_target(
+    running: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    holdfast = Holdfast(running, tmp_path, HOLDFAST_ADDR="", HOLDFAST_CACERT="", HOLDFAST_TOKEN="")
+    holdfast(f"context set prod -address={','.join(running.cluster.addresses)} -ca-cert={running.cluster.ca_file}")
+    holdfast(f"login -context=prod {running.token}")
+    holdfast("namespace create -context=prod named")
+    flags = "-context=prod -namespace=named"
+    holdfast(f"secrets enable {flags} -path=apps kv")
+    Path("in.json").write_text(json.dumps(SECRETS))
+
+    def run(line: str, code: int = 0, stdin: str = "") -> str:
+        ended = holdfast.run(f"kv {line} {flags}", stdin=stdin)
+        assert ended.code == code, ended
+        assert ended.err.count("Target: context prod, namespace named\n") == 1, ended
+        assert "Target" not in ended.out
+        return ended.out
+
+    for line in ("import -preview apps in.json", "import apps in.json", "export apps -", "export apps out.json"):
+        run(line)
+    run("delete -recursive -preview -format=json apps")
+    hint = re.search("`holdfast (.*)`", run("delete -recursive apps"))[1]
+    assert "Undeleted 3 secrets" in holdfast(f"{hint} apps")
+    run("undelete -recursive -since=1h apps")
+    run("destroy -recursive apps", 1)
+    monkeypatch.setattr(App, "interactive", True)
+    run("destroy -recursive apps", 1, stdin="no\n")
+
+
 def test_undelete_leaves_destroyed_and_scheduled_versions(kv: Mount) -> None:
     since = datetime.now(UTC).isoformat()
     kv("metadata put -delete-version-after=1h M/app/top")
@@ -348,6 +488,16 @@ def test_delete_names_denied_secrets(kv: Mount) -> None:
     token = kv.token({"metadata/*": "read list", "data/app/shop*": "delete"})
     assert "M/app/top  FAILED: permission denied: delete on" in kv("delete -recursive M/app", 2, **token)
     assert kv.dump().keys() == {"top"}
+
+
+@pytest.mark.parametrize("delete", ["deny", "update"])
+@pytest.mark.parametrize("data", ["deny", "read", "delete"])
+def test_recursive_deletion_takes_what_the_single_command_takes(kv: Mount, data: str, delete: str) -> None:
+    token = kv.token({"metadata/*": "read list", "data/*": data, "delete/*": delete})
+    code = 0 if data == "delete" else 2
+    kv("delete M/app/top", code, **token)
+    kv("delete -recursive M/app", code, **token)
+    assert kv.dump() == (SECRETS if code else {})
 
 
 @pytest.mark.parametrize("verb", ["delete", "destroy"])
@@ -407,6 +557,15 @@ def test_misused_flags_change_nothing(kv: Mount, running: Running) -> None:
     as_vault = run_as_vault(variables, Path.cwd(), "kv", "delete", "-recursive", f"{kv.name}/app")
     assert (as_vault.code, "has no -recursive" in as_vault.err) == (1, True)
     assert kv.dump() == SECRETS
+
+
+def test_export_as_vault_warns_that_it_ignores_the_agent(kv: Mount, running: Running) -> None:
+    address = f"https://{running.cluster.addresses[0]}"
+    variables = {"VAULT_ADDR": address, "VAULT_CACERT": str(running.cluster.ca_file), "VAULT_TOKEN": running.token}
+    variables["VAULT_AGENT_ADDR"] = f"unix://{Path.cwd()}/agent"
+    ended = run_as_vault(variables, Path.cwd(), "kv", "export", f"{kv.name}/app", "-")
+    assert (ended.code, ended.json) == (0, SECRETS)
+    assert ended.err.count(f"ignores VAULT_AGENT_ADDR, and goes to {address}") == 1
 
 
 def test_progress_is_shown(kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
