@@ -172,6 +172,10 @@ class Ui:
         if page.viewport_size != DESKTOP:
             page.set_viewport_size(DESKTOP)
 
+    def stop_recording_requests(self) -> None:
+        """For a test with tens of thousands of requests: Playwright keeps each one that it reports."""
+        self.page.remove_listener("request", self._listeners.pop("request"))
+
     def open(self, path: str, *, token: str | None = None, node: LocalNode | None = None) -> Page:
         """Load /ui`path` from a node, by default the first. token: the root token by default; "" for no login."""
         origin = f"https://{(node or self.running.cluster.nodes[0]).api_address}"
