@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import os
 import sys
 from pathlib import Path
 from typing import Any
@@ -28,7 +29,7 @@ def read_binary(name: str) -> dict[str, Any]:
         if name == "-":
             content = sys.stdin.buffer.read(BINARY_BYTES_MAX + 1)
         else:
-            with Path(name).expanduser().open("rb") as file:
+            with Path(os.path.expanduser(name)).open("rb") as file:
                 content = file.read(BINARY_BYTES_MAX + 1)
     except OSError as problem:
         raise LocalError(f"cannot read {name}: {problem.strerror}.", field="binary") from None

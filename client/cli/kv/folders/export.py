@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 
 import click
 
@@ -69,7 +69,7 @@ def export(app: App, path: str, file: str, force: bool, mount: str) -> int:  # n
 def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> None:
     with create_output(file, force=force) as output:
         output.file.writelines(text.encode() for text in texts)
-        replaces = Path(file).expanduser().exists()
+        replaces = os.path.exists(os.path.expanduser(file))
         if replaces and (failures := report.having(Status.FAILED)):
             report.app.print_target()
             click.echo("\n".join(failure.format() for failure in failures), err=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import io
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -89,7 +90,8 @@ def _open_document(name: str) -> Iterator[BinaryIO]:
     with ExitStack() as stack:
         file: BinaryIO
         try:
-            file = sys.stdin.buffer if name == "-" else stack.enter_context(Path(name).expanduser().open("rb"))
+            path = Path(os.path.expanduser(name))
+            file = sys.stdin.buffer if name == "-" else stack.enter_context(path.open("rb"))
             if name == "-" or not file.seekable():
                 file = _read_pipe(file)
         except OSError as problem:
