@@ -95,6 +95,8 @@ def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags:
     facts = {"at": moment, "preview": flags["preview"], "enables_mount": report.enables_mount}
     results = [result for _, result in sorted(report.results.items())]
     value = {"data": {**facts, "results": results}, "warnings": report.warnings or None}
+    if parameters["path"].endswith("/"):
+        app.print_target()
     app.show(value, lambda: _text(report, moment, preview=flags["preview"]))
     if failed := report.having("failed"):
         raise FailedPrecondition(f"{count_secrets(len(failed))} cannot be restored: see the results.")
@@ -108,6 +110,7 @@ def _confirm(app: App, report: _Report, moment: str | None, *, prune: bool, yes:
     if asks or (pruned and not prune):
         click.echo(_text(report, moment, preview=True), err=app.format is not Format.TABLE)
     if pruned and not (prune or asks):
+        app.print_target()
         raise Declined(f"{loss} Nothing was done. Add -prune to confirm it, or raise max_versions first.")
     app.confirm(loss if pruned else "This applies the changes above.", yes=yes)
     return bool(pruned)

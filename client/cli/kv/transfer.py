@@ -86,6 +86,8 @@ def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bo
         if preview
         else f"{'Moved' if verb == 'move' else 'Copied'} {done}."
     )
+    if source.endswith("/"):
+        app.print_target()
     app.show({"data": {"preview": preview, "results": results}}, lambda: summary)
     if failed := sum(result["status"] == "failed" for result in results):
         raise FailedPrecondition(

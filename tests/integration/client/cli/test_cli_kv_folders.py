@@ -470,6 +470,9 @@ def test_previews_prompts_summaries_and_the_hint_name_the_target(
     hint = re.search("`holdfast (.*)`", run("delete -recursive apps"))[1]
     assert "Undeleted 3 secrets" in holdfast(f"{hint} apps")
     run("undelete -recursive -since=1h apps")
+    run("copy apps/shop/ apps/copied/")
+    run("move -preview apps/shop/ apps/moved/")
+    run(f"restore -preview -at={datetime.now(UTC).isoformat()} apps/")
     run("destroy -recursive apps", 1)
     monkeypatch.setattr(App, "interactive", True)
     run("destroy -recursive apps", 1, stdin="no\n")
@@ -566,6 +569,11 @@ def test_export_as_vault_warns_that_it_ignores_the_agent(kv: Mount, running: Run
     ended = run_as_vault(variables, Path.cwd(), "kv", "export", f"{kv.name}/app", "-")
     assert (ended.code, ended.json) == (0, SECRETS)
     assert ended.err.count(f"ignores VAULT_AGENT_ADDR, and goes to {address}") == 1
+
+
+def test_file_in_an_unknown_home_is_an_error(kv: Mount) -> None:
+    for line in ("import M/app {}", "export M/app {}", "put -binary={} M/app/top"):
+        assert "No such file" in kv(line.format("~no-such-user/file.json"), 1)
 
 
 def test_progress_is_shown(kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
