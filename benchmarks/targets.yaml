@@ -30,11 +30,11 @@
 - {name: CPU time of a Kubernetes login, workload: login-kubernetes, figure: cpu_us, beside: {vault: 0.65}}
 
 # No worse than the last release: `make bench-release`, in the release check.
-- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.7.0: 1.03}}
-- {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@0.7.0: 1.03}}
-- {suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.7.0: 1}}
-- {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.7.0: 1}}
-- {suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.7.0: 1}}
+- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.8.0: 1.03}}
+- {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@0.8.0: 1.03}}
+- {suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.8.0: 1}}
+- {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.8.0: 1}}
+- {suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.8.0: 1}}
 
 # Stability.
 - {name: duration of the cold start, workload: cold-start, figure: seconds, beside: {vault: 0.4}}

@@ -8,7 +8,7 @@ from statistics import median
 
 from holdfast.benchmarks.calls.count import CallCounts, outside_raft
 
-RELEASE = "0.7.0"
+RELEASE = "0.8.0"
 GROWTH_MAX = 1.03
 
 Runs = Sequence[Mapping[str, CallCounts]]

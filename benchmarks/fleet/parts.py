@@ -15,7 +15,7 @@ ROUNDS = 5
 SECONDS = 5.0
 """The default, and the least that a published run may have, unless its part has other `seconds`."""
 
-RELEASE = "0.7.0"
+RELEASE = "0.8.0"
 
 
 @dataclass(frozen=True)

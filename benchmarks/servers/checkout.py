@@ -12,7 +12,7 @@ from holdfast.client.local.node import free_ports
 
 _ROOT = Path(__file__).resolve().parents[2]
 _EXCEPT_RESULTS = (":!benchmarks/RESULTS.md", ":!benchmarks/MEASUREMENTS.md", ":!benchmarks/*.svg")
-_RELEASES = {"0.4.0": "63e784e5", "0.5.0": "bb27d465", "0.6.0": "0b0592b6", "0.7.0": "40ccea7c"}
+_RELEASES = {"0.4.0": "63e784e5", "0.5.0": "bb27d465", "0.6.0": "0b0592b6", "0.7.0": "40ccea7c", "0.8.0": "75fd0783"}
 
 _CREATE = """
 import sys

@@ -275,7 +275,7 @@ def test_worker_targets_judge_the_cluster_with_workers_and_are_omitted_without_i
 
     single = [series(name, "holdfast", 2.0) for name in ("get-fleet", "put-everywhere")]
     parallel = [series(name, "holdfast+workers", 2.5) for name in ("get-fleet", "put-everywhere")]
-    release = [series("get-fleet", "holdfast@0.7.0", 3.0), series("get-fleet", "holdfast@0.7.0+workers", 6.0)]
+    release = [series("get-fleet", "holdfast@0.8.0", 3.0), series("get-fleet", "holdfast@0.8.0+workers", 6.0)]
     run = run_of(*single, *parallel, *release)
     assert verdict(run, "factor by which workers").measured == pytest.approx(1.25 / 2)
     assert verdict(run, "the leader's main loop, share of a write").measured == pytest.approx(0.2)
