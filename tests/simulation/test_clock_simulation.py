@@ -163,7 +163,14 @@ def test_without_agreement_the_leader_decides_and_purges_wait() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.6.0", LAST_RELEASE])  # 0.6.0 reports its clock in an earlier form
+@pytest.mark.parametrize(
+    "release",
+    [
+        pytest.param("0.6.0", marks=pytest.mark.exhaustive),  # it reports its clock in an earlier form
+        pytest.param("0.7.0", marks=pytest.mark.exhaustive),
+        LAST_RELEASE,
+    ],
+)
 def test_clocks_of_an_earlier_release_count_and_its_leader_is_followed(release: str) -> None:
     version = partial(released, release=release)
 

@@ -1,8 +1,9 @@
-"""Unsent changes that nodes of the last release retained, on virtual time."""
+"""Unsent changes that nodes of release 0.7.0 retained, on virtual time."""
 
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack
+from functools import partial
 from unittest import mock
 
 import pytest
@@ -15,16 +16,18 @@ from support.virtual.simulated_sites import DR, Receiver, Site, run_sites
 from holdfast.proto.errors import Unauthenticated
 from holdfast.server.replication import activation
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]  # CI has `test_released_level_7.py`
+
+earlier = partial(released, release="0.7.0")
 
 
-def test_changes_that_the_last_release_retained_are_applied_after_an_upgrade() -> None:
+def test_changes_that_0_7_0_retained_are_applied_after_an_upgrade() -> None:
     async def create(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -> list[Site]:
-        for owner, name, value in replacements(asyncio.get_running_loop(), released):
+        for owner, name, value in replacements(asyncio.get_running_loop(), earlier):
             stack.enter_context(mock.patch.object(owner, name, value))
-        stack.enter_context(mock.patch.object(released(activation), "activate", activation.activate))
+        stack.enter_context(mock.patch.object(earlier(activation), "activate", activation.activate))
         for node in nodes:
-            install(node, released)
+            install(node, earlier)
         return [Site(node, await node.initialize(), receivers) for node in nodes]
 
     async def test(london: Site, paris: Site) -> None:

@@ -71,7 +71,7 @@ GENERATED = {
     "simulate-handovers": GeneratedTest(
         "simulate every pair of impairments on two of three nodes, also with the last release",
         f"{_SIMULATE_REPLICATION} --scenario handovers $SEEDS",
-        {"SEEDS": 570},
+        {"SEEDS": 576},
     ),
     "simulate-mistakes": GeneratedTest(
         "simulate an operator who sends any command at any time",

@@ -1,11 +1,15 @@
-"""Clients and data of released versions work with the current build (`tests/released`)."""
+"""Clients and data of released versions work with the current build (`tests/released`).
+
+CI starts nodes on the oldest and the last release's data. The archive of 0.8.0 has only the kinds of state that it
+added (`test_released_level_7.py`), so that of 0.7.0 supplies the others.
+"""
 
 import json
 import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -46,10 +50,20 @@ PERIODIC_TOKEN_EXPIRES_S = 1829146507  # 2027-12-18T16:15:07Z
 STORED_JSON = {"text": "line1\nline2", "nested": {"list": [1, 2.5, True, None, "x"]}, "big": 12345678901234567890}
 
 
+def select_releases(releases: Iterable[str], *in_ci: str) -> list[Any]:
+    """Return these releases as parameters. Only the release check runs those that are not `in_ci`."""
+    return [one if one in in_ci else pytest.param(one, marks=pytest.mark.exhaustive) for one in releases]
+
+
+@pytest.fixture(scope="module")
+def current_surface() -> set[str]:
+    return surface()
+
+
 @pytest.mark.parametrize("commit", COMMITS)
-def test_released_names_arguments_commands_and_flags_remain(commit: str) -> None:
+def test_released_names_arguments_commands_and_flags_remain(commit: str, current_surface: set[str]) -> None:
     released = set((RELEASED / f"surface-{commit}.txt").read_text().splitlines())
-    assert sorted(released - surface()) == []
+    assert sorted(released - current_surface) == []
 
 
 @pytest.mark.parametrize("commit", COMMITS)
@@ -141,6 +155,7 @@ def test_data_from_0_1_0_is_readable(stored: Command) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> None:
     folder = extract("data-facea219.tar.gz", tmp_path / "released")
     facts = json.loads((folder / "facts.json").read_text())
@@ -182,7 +197,7 @@ def archive(release: str, tmp_path: Path) -> tuple[Path, dict[str, Any]]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", CHECKS)
+@pytest.mark.parametrize("release", select_releases(CHECKS, "0.7.0"))
 def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
     with node_for_archive(tmp_path / "upgraded", folder / "data") as node:
@@ -196,6 +211,7 @@ def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> N
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
@@ -212,6 +228,7 @@ def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_snapshot_works_in_a_new_cluster(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
@@ -221,7 +238,7 @@ def test_released_snapshot_works_in_a_new_cluster(release: str, archive, tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", select_releases(["0.4.0", "0.5.0", "0.6.0", "0.7.0"], "0.7.0"))
 def test_released_drill_returns_to_its_safety_copy(archive, tmp_path: Path) -> None:
     folder = archive[0] / "drill"
     with node_for_archive(tmp_path / "upgraded", folder / "data") as node:
@@ -229,7 +246,7 @@ def test_released_drill_returns_to_its_safety_copy(archive, tmp_path: Path) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", select_releases(["0.6.0", "0.7.0"], "0.7.0"))
 def test_released_self_initialized_cluster_unseals_and_repairs_its_restore(archive, tmp_path: Path) -> None:
     folder, facts = archive
     with self_initialized.SelfInitializedNode(tmp_path / "upgraded", folder / "unattended") as node:
@@ -245,6 +262,7 @@ def test_released_rewound_cluster_recovers_its_keys(archive, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("release", ["0.7.0"])
 def test_released_snapshot_of_a_rewound_cluster_recovers_its_keys(archive, tmp_path: Path) -> None:
     folder, facts = archive
@@ -302,7 +320,7 @@ asyncio.run(main())
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", select_releases(RELEASES, "0.1.0", LAST_RELEASE))
 def test_released_client_and_cli_work_with_current_nodes(running: Running, release: str, tmp_path: Path) -> None:
     source = source_path(release)
     addresses = ",".join(node.api_address for node in running.cluster.nodes)

@@ -19,42 +19,13 @@ from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow
 
-_NOTIFICATIONS = "`NotificationsEngine` and `Notifier` check the level"
-
-GATED: dict[str, str] = {
-    "cluster.replication.unsent:UnsentPart.created": "`DeletionJournal._find_created` journals nothing below level 7",
-    "core.network.rules:NetworkRule.created": "the handler and the merge rule check the level",
-    "core.notifications.records:AnnouncedItem": _NOTIFICATIONS,
-    "core.notifications.records:AttentionItem": _NOTIFICATIONS,
-    "core.notifications.records:Destinations": _NOTIFICATIONS,
-    "core.notifications.records:Message": _NOTIFICATIONS,
-    "core.notifications.records:OwnerLogin": _NOTIFICATIONS,
-    "core.notifications.records:Position": _NOTIFICATIONS,
-    "core.notifications.records:Progress": _NOTIFICATIONS,
-    "core.notifications.records:Subscription": _NOTIFICATIONS,
-    "core.plugin.attention:Subject.kind": "the new kind is that of a subscription, which needs level 7",
-    "engines.kv.secret:Move": "`records.with_timeline`",
-    "engines.kv.secret:Secret.moves": "`records.with_timeline`",
-    "engines.kv.secret:Secret.moves_since": "`records.with_timeline`",
-    "engines.ssh.authorities:Authority.is_provisional": "`issuers._import` checks the level",
-}
+GATED: dict[str, str] = {}
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
-SEPARATE: dict[str, str] = {
-    "core.restore.lineage:Lineage": "local/restore/lineage: it counts only with the ID of the restore that wrote it",
-    "core.restore.lineage:Position": "part of Lineage",
-    "core.restore.repeated_deletions:RepeatedDeletion": "local/restore/disabled/: it counts only for a disabled key",
-}
+SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
-NOT_STORED: set[str] = {
-    "cluster.raft.consensus:PeerProgress",
-    "cluster.raft.messages:AppendReply",
-    "cluster.raft.messages:FitnessReport",
-    "server.clock.purge_hold:Hold",
-    "server.clock.purge_hold:Step",
-    "server.seal.provider_enrolment:MemberReport",
-}
+NOT_STORED: set[str] = set()
 """The new or changed types that are only messages, settings or values in memory."""
 
 MOVED: dict[str, str] = {}

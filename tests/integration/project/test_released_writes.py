@@ -19,6 +19,9 @@ EXEMPT: dict[Parameter, str] = {}
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
 
+ACTIONS: dict[Parameter, dict[str, object]] = {}
+"""A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
+
 _SUBSCRIPTION = {
     "url": "https://hooks.example/a",
     "ca_cert": "unused",
@@ -28,7 +31,7 @@ _SUBSCRIPTION = {
     "paused": True,
 }
 
-ACTIONS: dict[Parameter, dict[str, object]] = {
+LEVEL_7_ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("sys/notifications/config", "allowed_hosts"): {"allowed_hosts": ["hooks.example"]},
     Parameter("sys/notifications/config", "allowed_networks"): {"allowed_networks": ["10.0.0.0/8"]},
     **{
@@ -36,7 +39,7 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
         for name, value in _SUBSCRIPTION.items()
     },
 }
-"""A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
+"""The same for the parameters that 0.8.0 added."""
 
 LEVEL_6_ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("transform/template/sample", "force"): {"force": True},
@@ -126,10 +129,17 @@ def test_writes_have_the_results_of_the_last_release(nodes: NodePair, enabled: b
 
 
 @pytest.mark.exhaustive
+def test_parameters_that_0_7_0_lacks_are_rejected_at_its_level() -> None:
+    with node_pair("0.7.0") as nodes:
+        assert LEVEL_7_ACTIONS.keys() <= nodes.new_parameters()
+        assert find_ungated(nodes, LEVEL_7_ACTIONS | ACTIONS) == set(EXEMPT)
+
+
+@pytest.mark.exhaustive
 def test_parameters_that_0_6_0_lacks_are_rejected_at_its_level() -> None:
     with node_pair("0.6.0") as nodes:
         assert LEVEL_6_ACTIONS.keys() <= nodes.new_parameters()
-        assert find_ungated(nodes, LEVEL_6_ACTIONS | ACTIONS) == set(EXEMPT)
+        assert find_ungated(nodes, LEVEL_6_ACTIONS | LEVEL_7_ACTIONS | ACTIONS) == set(EXEMPT)
 
 
 @pytest.mark.exhaustive

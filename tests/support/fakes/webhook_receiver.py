@@ -31,13 +31,19 @@ class WebhookReceiver:
 
 @contextmanager
 def webhook_receiver() -> Iterator[WebhookReceiver]:
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         create_ca(folder, "receiver")
         files = issue_node(folder, "receiver", ["localhost"])
-        tls.load_cert_chain(files.cert_file, files.key_file)
-        receiver = WebhookReceiver((folder / "ca.crt").read_text())
+        with receiver_at(("localhost", 0), folder / "ca.crt", files.cert_file, files.key_file) as receiver:
+            yield receiver
+
+
+@contextmanager
+def receiver_at(address: tuple[str, int], ca_file: Path, cert_file: Path, key_file: Path) -> Iterator[WebhookReceiver]:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(cert_file, key_file)
+    receiver = WebhookReceiver(ca_file.read_text())
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -63,9 +69,9 @@ def webhook_receiver() -> Iterator[WebhookReceiver]:
         def handle_error(self, *_: object) -> None:
             """A sender may reject the certificate, or be killed."""
 
-    with Server(("127.0.0.1", 0), Handler) as server:
+    with Server(address, Handler) as server:
         server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-        receiver.host = f"localhost:{server.server_port}"
+        receiver.host = f"{address[0]}:{server.server_port}"
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
         try:

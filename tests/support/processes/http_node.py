@@ -40,6 +40,11 @@ class Node:
         """Replace sections of node.yaml for the next start."""
         configure(self._cluster.nodes[0], **sections)
 
+    def add_listener(self, **listener: Any) -> None:
+        """Also serve the API on this listener from the next start."""
+        api = yaml.safe_load(self._cluster.nodes[0].config_file.read_text())["api"]
+        self.configure(api=api | {"listeners": [*api.get("listeners", ()), listener]})
+
     def add_plugin(self, name: str, directory: Path, **environment: str) -> None:
         """Load a Python plugin from a directory at the next start."""
         node = self._cluster.nodes[0]

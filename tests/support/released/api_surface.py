@@ -97,6 +97,8 @@ def metrics(primary: Node, secondary: Node) -> Entries:
 
     replication = ("operator", "replication")
     primary.run(*replication, "enable-primary")
+    primary.write("auth/token/create", policies="default")  # root tokens are in no group
+    eventually(lambda: "vault_token_count_by_auth{" in scrape(primary), "the tokens are counted")
     token = primary.run(*replication, "secondary-token", "-performance", "two")
     secondary.run(*replication, "enable-secondary", "-performance", "-", stdin=token)
     for node, last in (
@@ -109,9 +111,11 @@ def metrics(primary: Node, secondary: Node) -> Entries:
     primary.write("sys/rotate")
     eventually(lambda: "holdfast_reencryption_under_way" in scrape(primary), "re-encryption is reported")
     for node in (primary, secondary):
-        for family in text_string_to_metric_families(scrape(node)):
+        text = scrape(node)
+        for family in text_string_to_metric_families(text):
             if family.name.startswith(("holdfast_", "vault_")) and not family.name.endswith("_created"):
-                name = family.name + ("_total" if family.type == "counter" else "")
+                has_suffix = f"# TYPE {family.name}_total counter" in text  # Vault's counters have none
+                name = f"{family.name}_total" if has_suffix else family.name
                 yield (
                     f"metric {name} {family.type}",
                     {label for sample in family.samples for label in sample.labels} - {"le"},
@@ -120,9 +124,12 @@ def metrics(primary: Node, secondary: Node) -> Entries:
 
 def surface() -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
-    with tempfile.TemporaryDirectory() as folder, Node(Path(folder, "one")) as one, Node(Path(folder, "two")) as two:
-        for name, items in (*vault(one), *aws(one), *azure(one), *metrics(one, two)):
-            found.setdefault(name, set()).update(items)
+    with tempfile.TemporaryDirectory() as folder:
+        one, two = Node(Path(folder, "one")), Node(Path(folder, "two"))
+        one.configure(telemetry={"usage_interval": "5s"})
+        with one, two:
+            for name, items in (*vault(one), *aws(one), *azure(one), *metrics(one, two)):
+                found.setdefault(name, set()).update(items)
     return found
 
 

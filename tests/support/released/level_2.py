@@ -82,14 +82,18 @@ def check_erasure_log(node: Node, facts: dict[str, Any], snapshot: Path) -> None
     assert node.read("secret/data/erased")["data"] == {"v": "1"}
 
 
-def promote(node: Node, keys_file: Path) -> None:
-    """Promote a DR secondary with the commands and routes of 0.3.0."""
+def generate_operation_token(node: Node, keys_file: Path) -> str:
     generate = ("operator", "generate-root")
     otp = node.run(*generate, "-dr-token", "-generate-otp").strip()
     node.run(*generate, "-dr-token", "-init", f"-otp={otp}")
     for key in json.loads(keys_file.read_text())["keys"][:2]:
         output = node.run(*generate, "-dr-token", "-", stdin=key)
     encoded = output.split("Encoded Token:")[1].split()[0]
-    body = {"dr_operation_token": node.run(*generate, f"-decode={encoded}", f"-otp={otp}").strip()}
+    return node.run(*generate, f"-decode={encoded}", f"-otp={otp}").strip()
+
+
+def promote(node: Node, keys_file: Path) -> None:
+    """Promote a DR secondary with the commands and routes of 0.3.0."""
+    body = {"dr_operation_token": generate_operation_token(node, keys_file)}
     eventually(lambda: node.accepts("POST", f"/v1/{DR}/secondary/promote-dry-run", body), "the readiness check passes")
     node.write(f"{DR}/secondary/promote", **body)

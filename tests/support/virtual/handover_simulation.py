@@ -29,7 +29,6 @@ from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.config import raft_timing
-from holdfast.server.process.disk import DiskWatch
 
 HANDOVER_S = 15.0
 """How long after the leader's impairment begins the healthy node must lead."""
@@ -107,23 +106,13 @@ async def fail_audit(world: HandoverWorld, node: Cluster) -> None:
 
 
 async def fill_disk(_world: HandoverWorld, node: Cluster) -> None:
-    """Simulated nodes measure no disk. The last release's disk check also transfers the leadership, so it runs."""
-    consensus = node.running_node().consensus.instrumented
-    if releases.runs(node, current):
+    """Simulated nodes measure no disk."""
+    version = current if releases.runs(node, current) else released
 
-        async def report() -> None:
-            node.running_node().audit.disk.set_impaired(Impairment.DISK_LOW, is_impaired=True)
+    async def report() -> None:
+        node.running_node().audit.disk.set_impaired(version(Impairment).DISK_LOW, is_impaired=True)
 
-        await node.run(report())
-        return
-    watch = released(DiskWatch)(None, 100, node_id=node.name, folders=list, consensus=consensus)
-    watch._measure = lambda _folders: (-1, 100, node.folder)
-
-    async def check() -> None:
-        while True:  # noqa: ASYNC110 - the job's loop
-            await asyncio.sleep(await watch.step())
-
-    node.spawn(check())
+    await node.run(report())
 
 
 async def slow_down_disk(_world: HandoverWorld, node: Cluster) -> None:
@@ -161,10 +150,8 @@ class Case(NamedTuple):
 
 
 def _is_decidable(case: Case) -> bool:
-    if case.of_leader is case.of_other is skew_clock:
-        return False  # two wrong clocks are the majority, or leave none
-    # The last release keeps a slow leader unless a quorum is faster.
-    return not (case.of_leader is case.of_other is slow_down_disk and case.outdated == 0)
+    """Two wrong clocks are the majority, or leave none."""
+    return not (case.of_leader is case.of_other is skew_clock)
 
 
 def _list_cases() -> list[Case]:

@@ -26,6 +26,10 @@ USE_THE_TERM = (
 )
 """The pages that list every term, command or route, or that include an upgrade. They name no level."""
 
+_TESTED_PROGRAMS = "docs/reference/tested-programs.md"
+_PROGRAM_AND_VERSION = re.compile(r"(?m)^\| [^|]+ \| [\d.]+ \|")
+"""Another program's version can equal a release's."""
+
 _TERM = re.compile(r"\bfeature\s+levels?\b", re.IGNORECASE)
 _LEVEL = re.compile(r"\blevels?\s+\d\b", re.IGNORECASE)
 _RELEASE = re.compile(rf"(?<![\w.])(?:{'|'.join(map(re.escape, RELEASES))})(?!\.?\d)")
@@ -52,6 +56,7 @@ def test_mentions_are_found(text: str, expected: list[str]) -> None:
 
 def test_task_and_concept_pages_mention_no_feature_level_or_old_release() -> None:
     pages = {page.relative_to(ROOT).as_posix(): page.read_text() for page in tracked("docs/*.md")}
+    pages[_TESTED_PROGRAMS] = _PROGRAM_AND_VERSION.sub("", pages[_TESTED_PROGRAMS])
     mentions = {
         name: found
         for name, text in pages.items()

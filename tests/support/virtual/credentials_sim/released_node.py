@@ -1,7 +1,7 @@
 """`SimulatedNode` for releases 0.6.0 and 0.7.0, whose nodes take no host.
 
 Do not import this module: `releases.py` copies it into a release's package, so `holdfast` here means that release.
-A release that has `server/assembly` can use a copy of `simulated_node.py` instead.
+Later releases use a copy of `simulated_node.py` instead.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from holdfast.server.workers.supervisor import Supervisor
 node.overwrite_freed_memory_soon = lambda: None
 
 
-class ReleasedNode(node.Node):
+class SimulatedNode(node.Node):
     """Has the attributes of today's node that the simulations use."""
 
     def __init__(self, cluster: Any, config: Any, runtime: Any) -> None:

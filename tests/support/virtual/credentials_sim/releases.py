@@ -17,19 +17,18 @@ from types import ModuleType
 from typing import Any
 
 from support.released import LAST_RELEASE, source_path
-from support.virtual.replication_sim import cluster
+from support.virtual.replication_sim import cluster, simulated_node
 from support.virtual.replication_sim.cluster import Cluster
 
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.ldap import LdapEngine
 
-_MOVED = {
-    cluster.__name__: "holdfast.simulated_cluster",
-    "holdfast.server.audit.settings": "holdfast.server.audit_settings",
-    "holdfast.server.process.disk": "holdfast.server.disk",
-}
-"""The release's names of the modules that the simulations patch."""
+_WITHOUT_HOST = ("0.6.0", "0.7.0")
+"""The releases whose nodes need the driver in `released_node.py`."""
+
+_FORMER_NAMES = {"holdfast.server.audit.settings": "holdfast.server.audit_settings"}
+"""Those releases' names of the modules that the simulations patch."""
 
 _REFERENCE = re.compile(r"""(from |import_module\(f?"|files\(")holdfast\b(?!\.proto)""")
 
@@ -46,13 +45,14 @@ def _install_package(release: str) -> str:
         ignore=shutil.ignore_patterns("chaos", "benchmarks", "proto", "__pycache__"),
     )
     shutil.copy(Path(cluster.__file__), directory / package / "simulated_cluster.py")
-    shutil.copy(Path(__file__).with_name("released_node.py"), directory / package)
+    driver_file = Path(__file__).with_name("released_node.py") if release in _WITHOUT_HOST else simulated_node.__file__
+    shutil.copy(driver_file, directory / package / "simulated_node.py")
     for file in directory.rglob("*.py"):
         text = _REFERENCE.sub(rf"\1{package}", file.read_text())
         file.write_text(text.replace("\nimport holdfast\n", f"\nimport {package} as holdfast\n"))
     sys.path.append(str(directory))
-    driver = importlib.import_module(f"{package}.released_node")
-    importlib.import_module(f"{package}.simulated_cluster").SimulatedNode = driver.ReleasedNode
+    driver = importlib.import_module(f"{package}.simulated_node")
+    importlib.import_module(f"{package}.simulated_cluster").SimulatedNode = driver.SimulatedNode
     return package
 
 
@@ -64,8 +64,10 @@ def released(code: Any, release: str = LAST_RELEASE) -> Any:
     """Return a release's version of a module or class."""
     if not isinstance(code, ModuleType):
         return getattr(released(sys.modules[code.__module__], release), code.__name__)
-    name = _MOVED.get(code.__name__, code.__name__).removeprefix("holdfast")
-    return importlib.import_module(_install_package(release) + name)
+    name = "holdfast.simulated_cluster" if code is cluster else code.__name__
+    if release in _WITHOUT_HOST:
+        name = _FORMER_NAMES.get(name, name)
+    return importlib.import_module(_install_package(release) + name.removeprefix("holdfast"))
 
 
 def install(node: Cluster, version: Any) -> None:

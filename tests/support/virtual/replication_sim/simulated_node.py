@@ -1,4 +1,7 @@
-"""The product's node on a simulated host: disks in memory, a simulated network, and no gateways."""
+"""The product's node on a simulated host: disks in memory, a simulated network, and no gateways.
+
+A copy of this module runs the last release (`credentials_sim/releases.py`), so it imports only what that release has.
+"""
 
 from __future__ import annotations
 
