@@ -98,7 +98,7 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local
         raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
     data: dict[str, object] = {"sync": True} if sync else {}
     if prefix:
-        call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{lease_id.strip('/')}"
+        call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{lease_id.lstrip('/')}"  # a final slash warns
     else:
         call, data = "sys/leases/revoke", {"lease_id": lease_id, "sync": sync}
     if prefix and sync and (local or _is_local_by_default(app)):

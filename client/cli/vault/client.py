@@ -75,6 +75,7 @@ class VaultClient:
 
     intercept: is called before a request is sent, and may raise ReplacementOutput instead.
     wrapped: returns the output that replaces the command's after a wrapped response.
+    caution: is called with the node's warning about a doubtful spelling.
     """
 
     def __init__(
@@ -86,6 +87,7 @@ class VaultClient:
         follows_redirects: bool,
         intercept: Callable[[Request], None],
         wrapped: Callable[[VaultResponse], ReplacementOutput],
+        caution: Callable[[str], None],
     ) -> None:
         self._config = config
         self._address = address
@@ -93,6 +95,7 @@ class VaultClient:
         self._follows_redirects = follows_redirects
         self._intercept = intercept
         self._wrapped = wrapped
+        self._caution = caution
         self._tls: ssl.SSLContext | None = None
         self.logical = self
 
@@ -152,6 +155,8 @@ class VaultClient:
         """Send a request whose response is JSON. Raises the `wrapped` output for a wrapped response."""
         with self._open(request) as (response, url):
             content = _read_all(response)
+        if doubt := response.getheader("x-holdfast-doubtful-request"):
+            self._caution(f"{doubt}.")
         body = _parse_object(content)
         has_result = bool(body and (body.get("data") or body.get("warnings")))  # such as a deleted version
         if _has_failed(request, response) and not (response.status == 404 and has_result and request.is_read):

@@ -43,6 +43,7 @@ def create_client(app: App, config: ClientConfig, *, shows_requests: bool) -> Va
         follows_redirects=not stays,
         intercept=intercept,
         wrapped=lambda response: WrappedSecret(app, response),
+        caution=app.caution,
     )
 
 
