@@ -54,10 +54,10 @@ POLICY: Mapping[str, Field] = {
     "key_usage": Texts(
         "The key usages of a self-signed certificate. Otherwise the role determines them.",
         default=None,
-        if_empty=IfEmpty.NOTHING,
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "purposes": Texts(
-        "The extended key usages of a self-signed certificate, as OIDs.", default=None, if_empty=IfEmpty.NOTHING
+        "The extended key usages of a self-signed certificate, as OIDs.", default=None, if_empty=IfEmpty.EVERYTHING
     ),
     "renewed_days_before": Integer("Renew the certificate this many days before it expires.", maximum=36_500),
     "renewed_at_percent": Integer(
