@@ -41,6 +41,9 @@ NAMES: dict[Any, tuple[tuple[Any, ...], tuple[Any, ...]]] = {
 }
 """For each type of name, the forms of constraint and the names of clients."""
 
+BLANK_TEXTS = (",", " ")
+BLANK_ROLES_CA = Authority("blank")
+
 CA = x509.BasicConstraints(ca=True, path_length=None)
 OTHER_CONSTRAINTS = (
     *(x509.BasicConstraints(ca=True, path_length=length) for length in (0, 1)),
@@ -116,6 +119,22 @@ def write_other_objects(vault: Api) -> None:
     vault.write("identity/oidc/role/workload", key="workload")
 
 
+def write_blank_lists(vault: Api, authority: Authority) -> None:
+    """Write the roles whose blank list Vault stores, and for which it then grants nothing."""
+    unused = f"http://{LOOPBACK}:1"
+    for type_ in ("aws", "ssh"):
+        vault.write(f"sys/mounts/{type_}", type=type_)
+    vault.write("aws/config/root", access_key="AKIA", secret_key="key", iam_endpoint=unused, sts_endpoint=unused)
+    vault.write("ssh/config/ca", key_type="ed25519")
+    assumed = {"credential_type": "assumed_role", "role_arns": ["arn:aws:iam::111122223333:role/admin"]}
+    signing = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "app", "default_user": "app"}
+    vault.write("auth/cert/certs/unconstrained", certificate=authority.pem)
+    for number, blank in enumerate(BLANK_TEXTS):
+        vault.write(f"auth/cert/certs/blank-{number}", certificate=authority.pem, allowed_common_names=blank)
+        vault.write(f"aws/roles/blank-{number}", **assumed, policy_arns=blank)
+        vault.write(f"ssh/roles/blank-{number}", **signing, allowed_critical_options=blank)
+
+
 @pytest.fixture(scope="module")
 def imported(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Imported]:
     directory = tmp_path_factory.mktemp("boundaries")
@@ -137,6 +156,7 @@ def imported(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Imported]:
         vault.write("sys/auth/cert", type="cert")
         logins = list(write_cert_roles(vault))
         write_other_objects(vault)
+        write_blank_lists(vault, BLANK_ROLES_CA)
         token = vault.write("auth/token/create", display_name="a" * 5000, ttl="1h")["auth"]["client_token"]
         snapshot = vault.save_snapshot(directory / "vault.snap")
         report = Holdfast(running).json(f"migrate vault-snapshot {snapshot}", stdin="\n".join(vault.keys[1:]))
@@ -181,6 +201,18 @@ def test_long_description_or_display_name_costs_no_object(imported: Imported) ->
     for data in (cluster.read("auth/cert/certs/long"), cluster.read("auth/token/lookup-self", token=imported.token)):
         assert len(data["display_name"].encode()) == DISPLAY_NAME_BYTES_MAX
     assert sum("was shortened" in finding["reason"] for finding in imported.findings) == 6
+
+
+@pytest.mark.parametrize("role", [f"blank-{number}" for number in range(len(BLANK_TEXTS))])
+def test_role_with_a_blank_list_still_grants_nothing(imported: Imported, role: str) -> None:
+    cluster, client = imported.cluster, BLANK_ROLES_CA.issue()
+    eventually(lambda: logs_in(imported, cluster.url, Login("unconstrained", "", client)), "the control logs in")
+    assert cluster.read(f"auth/cert/certs/{role}")["allowed_common_names"]
+    assert not logs_in(imported, cluster.url, Login(role, "", client))
+    assert "only blank entries" in cluster.request("POST", f"aws/sts/{role}").text
+    assert cluster.write(f"ssh/issue/{role}", key_type="ed25519")
+    forced = {"key_type": "ed25519", "critical_options": {"force-command": "sh"}}
+    assert "not on allowed list" in cluster.request("POST", f"ssh/issue/{role}", forced).text
 
 
 def test_rule_that_vault_ignored_is_reported(imported: Imported) -> None:
