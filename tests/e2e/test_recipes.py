@@ -22,6 +22,7 @@ import yaml
 from dotenv import dotenv_values
 from support.fakes.issuer import Issuer, issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import Authority
 from support.manual.administrator import expire_login, log_in
 from support.manual.page_shell import PageShell
 from support.manual.recipes import RECIPES, Recipe
@@ -675,3 +676,39 @@ def test_restore_returns_a_lost_secret_but_no_revoked_token(recipe: Recipe, root
     recipe.run_at_prompt("snapshot repair", "yes", prompt="to continue: ")
     assert root.kv.get("shop/db").data == {"password": "first"}
     assert status(running, token) == 403
+
+
+@page("review-access")
+def test_review_lists_root_tokens_access_keys_and_missing_restrictions(recipe: Recipe, root: Client) -> None:
+    write = root.logical.write
+    add_user(root)
+    log_in_user(root)
+    expected = {
+        root.logical.read("auth/token/lookup-self").data["accessor"]: "root",
+        write("auth/token/create", {"ttl": "1h"}).auth["accessor"]: "root",
+        write("auth/token/create", {"policies": "reader"}).auth["accessor"]: "token",
+        write("auth/token/access-key", {"policies": "reader"}).data["accessor"]: "access key",
+    }
+    networks = {"token_bound_cidrs": "10.0.0.0/8"}
+    assumed = {"credential_type": "assumed_role", "role_arns": "arn:aws:iam::111122223333:role/admin"}
+    for path in ("auth/approle", "auth/cert", "auth/ldap", "mounts/aws", "mounts/ssh"):
+        write(f"sys/{path}", {"type": path.partition("/")[2]})
+    for path, data in {
+        "auth/approle/role/open": networks,
+        "auth/approle/role/closed": networks | {"secret_id_bound_cidrs": "10.0.0.0/8"},
+        "auth/cert/certs/web": networks | {"certificate": Authority().pem, "allowed_dns_sans": "web"},
+        "auth/token/roles/ci": {"allowed_policies": "reader"},
+        "aws/roles/admin": assumed,
+        "ssh/roles/ops": {"key_type": "ca", "allow_user_certificates": True},
+    }.items():
+        write(path, data)
+    rows = [json.loads(line) for line in recipe.run("items() {", "lacks() {").splitlines() if line.startswith("{")]
+    assert {row["accessor"]: row["kind"] for row in rows if "kind" in row} == expected
+    lacks = {row["path"]: set(row["lacks"]) for row in rows if "lacks" in row}
+    assert "auth/approle/role/closed" not in lacks
+    assert lacks["auth/approle/role/open"] == {"secret_id_bound_cidrs"}
+    assert lacks["auth/userpass/users/ann"] == {"token_bound_cidrs"}
+    assert lacks["auth/cert/certs/web"] & {"allowed_common_names", "allowed_dns_sans"} == {"allowed_common_names"}
+    assert lacks["auth/token/roles/ci"] & {"token_bound_cidrs", "allowed_policies"} == {"token_bound_cidrs"}
+    assert lacks["aws/roles/admin"] == {"policy_arns", "iam_groups", "policy_document"}
+    assert lacks["ssh/roles/ops"] == {"allowed_critical_options"}
