@@ -230,9 +230,12 @@ class Outputs:
         if output.error is not None:
             update.failures.append((output.error, failure.attempts))
         else:
+            limit = f"for at most {failure.remaining_s:.0f} s more"
+            if failure.remaining_s == math.inf:
+                limit = "which is valid until its scheduled rotation"
             message = (
-                f"the template for {output.template.spec.name} uses a secret's last good value, for at most"
-                f" {failure.remaining_s:.0f} s more: {failure.error.message}"
+                f"the template for {output.template.spec.name} uses a secret's last good value, {limit}:"
+                f" {failure.error.message}"
             )
             update.failures.append((LocalError(message, field="template"), failure.attempts))
 

@@ -39,6 +39,9 @@ OVERDUE_S = 5.0
 REPLACE_S = 5.0
 """A lease whose renewal fails is replaced when it has this much time left."""
 
+ROTATION_S = 1.0
+"""How long after its scheduled rotation a static role is read."""
+
 STALE_S = 86_400.0
 """The default time for which a value without an expiry is used after its input began to fail."""
 
@@ -109,6 +112,8 @@ class Value(Generic[T]):
     """When to renew or replace it."""
     expires_s: float = math.inf
     is_renewable: bool = False
+    valid_until_s: float = -math.inf
+    """A static role's scheduled rotation. An earlier refresh is optional: only its denial counts as a failed read."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -130,7 +135,7 @@ class Input(Generic[T]):
         self.failures = 0
         """The failures since the last success."""
         self.failed_reads = 0
-        """Those that were not renewals."""
+        """Those that were neither renewals nor optional."""
         self.usable_until_s = -math.inf
         """Only a success raises it, so a value that was denied does not return in a later outage."""
         self._awaits_result = False
@@ -176,17 +181,25 @@ class Input(Generic[T]):
         self.usable_until_s = value.expires_s
         self._due_s = min(self._due_s, value.due_s, value.expires_s)
 
+    def is_unaffected_by(self, error: HoldfastError, now_s: float) -> bool:
+        """Return whether an error is that of an optional refresh, which leaves the value as valid as it was."""
+        if self.value is None or isinstance(error, _DENIALS):
+            return False
+        return now_s < min(self.value.valid_until_s, self.usable_until_s)
+
     def fail(self, error: HoldfastError, now_s: float) -> None:
         """Record the failure of the outstanding request. Retries become more frequent as the value nears its expiry."""
         assert self.request is not None
         self.error = error
         self._awaits_result = False
         self.failures += 1
-        self.failed_reads += self.request.renews is None
+        self.failed_reads += self.request.renews is None and not self.is_unaffected_by(error, now_s)
         self.request = None
         delay_s = self._backoff.delay_s(self.failures, error)
         if self.value is not None and now_s < self.value.expires_s:
             delay_s = min(delay_s, max((self.value.expires_s - now_s) / 3, self._backoff.min_s))
+        if self.value is not None and now_s < self.value.valid_until_s:
+            delay_s = min(delay_s, self.value.valid_until_s + ROTATION_S - now_s)
         self._due_s = min(self._due_s, now_s + delay_s)
 
     def refresh(self) -> None:
@@ -263,7 +276,7 @@ class Graph(Generic[K, T]):
         source.fail(error, now_s)
         if isinstance(error, _DENIALS):
             source.withhold()
-        elif source.value is not None and source.value.expires_s == math.inf:
+        elif source.value and source.value.expires_s == math.inf and not source.is_unaffected_by(error, now_s):
             source.withhold(now_s + self._stale_s if is_tolerated(error) else now_s)
         self._changed.add(key)
 

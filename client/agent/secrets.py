@@ -40,7 +40,10 @@ class Pending(Exception):
 
 
 class Failure(NamedTuple):
-    """A failing secret. attempts: its consecutive failed reads. remaining_s: how long its last good value is used."""
+    """A failing secret. attempts: its consecutive failed reads.
+
+    remaining_s: how long its last good value is used. It is infinite for a static role before its scheduled rotation.
+    """
 
     error: HoldfastError
     attempts: int

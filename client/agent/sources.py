@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from holdfast.client.agent.certificates import stored_certificate
-from holdfast.client.agent.schedule import Value
+from holdfast.client.agent.schedule import ROTATION_S, Value
 from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import LogicalResponse
 from holdfast.common.gotemplate.values import StringMap, Struct
@@ -160,6 +160,10 @@ class Sources:
             return Value(content=secret, due_s=due_s, expires_s=now_s + ttl_s, is_renewable=response.renewable)
         if lifetime_s := self._lifetime_s(response):
             return Value(content=secret, due_s=now_s + lifetime_s * self.renew_at, expires_s=now_s + lifetime_s)
+        if (countdown_s := _countdown_s(response.data or {})) is not None:
+            rotation_s = now_s + max(countdown_s, 0)
+            due_s = min(now_s + self.interval_s, rotation_s + ROTATION_S)  # someone may also rotate it earlier
+            return Value(content=secret, due_s=due_s, valid_until_s=rotation_s)
         return Value(content=secret, due_s=now_s + self._polling_interval_s(response))
 
     def _lifetime_s(self, response: LogicalResponse) -> float:
@@ -170,9 +174,6 @@ class Sources:
         return float((response.auth or {}).get("lease_duration") or 0)
 
     def _polling_interval_s(self, response: LogicalResponse) -> float:
-        data = response.data or {}
-        if (countdown_s := _countdown_s(data)) is not None:  # someone may also rotate it earlier
-            return min(self.interval_s, max(countdown_s, 0) + 1.0)
         if self.vault_timing and response.lease_duration_s:  # the `ttl` of a KV version 1 secret
             return min(self.interval_s, response.lease_duration_s * self.renew_at)
         return self.interval_s

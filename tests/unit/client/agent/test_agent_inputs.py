@@ -13,6 +13,7 @@ import pytest
 from support.processes.running import eventually
 from support.virtual.virtual_agent import Cluster, lease, passwords, settle
 
+from holdfast.client.agent.agent import Agent
 from holdfast.client.agent.schedule import State
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
@@ -282,6 +283,49 @@ def test_password_that_is_rotated_early_arrives_but_its_countdown_causes_no_relo
     role["password"] = "new"
     cluster.run(agent, 2000)
     assert (tmp_path / "runs").read_text().split() == ["old:86400", "new:85200"]
+
+
+def agent_with_static_role(destination: Path, rotation_s: int) -> tuple[Cluster, Agent]:
+    """Return an agent that has read a static role, and that exits after two retries."""
+    cluster = Cluster(**{"db/app": LogicalResponse({"password": "old", "rotation_period": 9000, "ttl": rotation_s})})
+    settings = {
+        "template_config": {"exit_on_retry_failure": True, "stale_secret_limit": "10m"},
+        "vault": {"retry": {"num_retries": 2}},
+    }
+    agent = cluster.agent(passwords(destination, "app"), **settings)
+    settle(agent)
+    return cluster, agent
+
+
+def failing(kind: type[HoldfastError]) -> Callable[[], LogicalResponse]:
+    """Return a source that raises a new error for each request, as a real one does."""
+
+    def respond() -> LogicalResponse:
+        raise kind("not now")
+
+    return respond
+
+
+@pytest.mark.parametrize("kind", [Unavailable, FailedPrecondition])
+def test_failed_refresh_of_a_static_role_counts_only_after_its_rotation(
+    tmp_path: Path, kind: type[HoldfastError]
+) -> None:
+    cluster, agent = agent_with_static_role(tmp_path / "a", 1500)
+    cluster.answers["db/app"] = failing(kind)
+    cluster.run(agent, 1499)
+    assert (agent._health.templates, (tmp_path / "a").read_text()) == ([State.STALE], "old")
+    with pytest.raises(LocalError, match="not now"):
+        cluster.run(agent, 1800)
+
+
+def test_denied_refresh_of_a_static_role_counts_at_once(tmp_path: Path) -> None:
+    cluster, agent = agent_with_static_role(tmp_path / "a", 9000)
+    cluster.answers["db/app"] = PermissionDenied("denied")
+    cluster.run(agent, 300.5)
+    assert agent._health.templates == [State.FAILED]
+    cluster.answers["db/app"] = failing(Unavailable)
+    with pytest.raises(LocalError):
+        cluster.run(agent, 600)
 
 
 def test_secrets_that_change_together_cause_one_reload_in_order(tmp_path: Path) -> None:
