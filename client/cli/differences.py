@@ -106,6 +106,11 @@ class Difference(enum.Enum):
     WRAPPED_LOGIN = Behaviors(
         "`login -wrap-ttl`", "prints a wrapping token with `-token-only` or `-no-store`", "ignores the flag"
     )
+    EMPTY_VALUES = Behaviors(
+        "empty values",
+        "takes most as not given, without a warning. `token lookup` and `token renew` then use the caller's token",
+        "warns if the command changes something, and fails under [`strict_requests`](strict-requests.md)",
+    )
     KV_VERSION = Behaviors("`secrets enable kv`", "creates a version 1 mount", "creates a version 2 mount")
     AUTH_TUNING = Behaviors(
         "`auth tune`", "writes to `sys/mounts/auth/PATH/tune`", "writes to `sys/auth/PATH/tune`, which needs `sudo`"

@@ -22,6 +22,25 @@ from holdfast.client.config import (
 SETTINGS = {"help_option_names": ["-h", "--help"]}
 
 
+def begin_command(app: App, ctx: click.Context) -> None:
+    """Name the command that runs, and check its line. A group that runs without a subcommand calls this itself."""
+    app.command = ctx.command_path.partition(" ")[2]
+    app.require_printable(ctx)
+    if app.may_have_doubtful_values():
+        from holdfast.client.cli.input.doubtful_values import report_doubtful_values
+
+        report_doubtful_values(app, ctx.params)
+
+
+def _has_empty(value: object) -> bool:
+    texts = value if isinstance(value, list | tuple) else [value]
+    return any(isinstance(text, str) and not text.strip() for text in texts)
+
+
+def _name_parameter(parameter: click.Parameter) -> str:
+    return max(parameter.opts, key=len)[1:] if isinstance(parameter, click.Option) else "an argument"
+
+
 class _Common(click.Command):
     """A command that accepts the global flags in any position and lists them separately in its help."""
 
@@ -37,12 +56,19 @@ class _Common(click.Command):
         common: list[click.Parameter] = [option for option in GLOBAL_OPTIONS if not taken.intersection(option.opts)]
         return [*own[:-1], *common, *own[-1:]] if own else common
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, and note those that are empty before their types convert them."""
+        if not ctx.resilient_parsing and not all(word.rpartition("=")[2].strip() for word in args):
+            values, _, parameters = self.make_parser(ctx).parse_args(list(args))
+            empty = [parameter for parameter in parameters if _has_empty(values.get(parameter.name or ""))]
+            ctx.ensure_object(App).empty_parameters += map(_name_parameter, empty)
+        return super().parse_args(ctx, args)
+
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, or print the request or the wrapping token that replaces its output."""
         app = ctx.ensure_object(App)
         if not isinstance(self, click.Group):
-            app.command = ctx.command_path.partition(" ")[2]
-            app.require_printable(ctx)
+            begin_command(app, ctx)
         try:
             return super().invoke(ctx)
         except ReplacementOutput as instead:

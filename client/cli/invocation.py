@@ -28,6 +28,8 @@ class Invocation:
     """The running command, such as "kv get"."""
     login_wrap_ttl_s: float = 0
     """The wrapping TTL of a login's response, which is otherwise never wrapped."""
+    empty_parameters: list[str] = field(default_factory=list)
+    """The flags that got an empty or blank value, such as "-ttl", and "an argument" for such an argument."""
 
     @property
     def program(self) -> str:

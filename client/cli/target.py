@@ -19,6 +19,7 @@ from holdfast.client.config import (
     CONTEXTS_DIRECTORY_NAME,
     RUN_CONTEXT_VARIABLE,
     TOKEN_FILE_NAME,
+    VARIABLE_PREFIXES,
     ClientConfig,
     lookup,
     read_ca_directory,
@@ -74,6 +75,17 @@ class Target(Invocation):
     def address_overrides_context(self) -> bool:
         """Whether a context might apply to the same command without its -address."""
         return "addresses" in self.settings and self._has_contexts and self.context is None
+
+    def may_have_doubtful_values(self) -> bool:
+        """Return whether a value is empty, or a context overrides a variable that may name another target."""
+        variables = {name: value for name, value in self.variables.items() if name.startswith(VARIABLE_PREFIXES)}
+        if self.empty_parameters or not all(map(str.strip, variables.values())):
+            return True
+        try:
+            names_target = any(name.endswith(("_ADDR", "_NAMESPACE")) for name in variables)
+            return names_target and self.for_holdfast().context is not None
+        except LocalError:  # a command that needs the context reports it
+            return False
 
     def describe_target(self) -> str:
         """Return the context or the addresses, and the namespace. It sends no request."""

@@ -13,7 +13,7 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.groups import SETTINGS, Command, Group
+from holdfast.client.cli.groups import SETTINGS, Command, Group, begin_command
 from holdfast.client.config import ClientConfig, lookup, read_ca_directory
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
@@ -80,8 +80,7 @@ def agent(app: App, /, **flags: Any) -> int:
     """
     if click.get_current_context().invoked_subcommand:
         return 0
-    app.command = "agent"  # a group does not set it
-    app.require_printable(click.get_current_context())
+    begin_command(app, click.get_current_context())
     require_unix("`holdfast agent`")
     return _run(app, _read_settings(flags["config"]), flags, "agent.log")
 

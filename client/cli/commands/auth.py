@@ -20,7 +20,7 @@ from holdfast.client.cli.commands.mount_settings import (
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import yes_option
-from holdfast.client.cli.groups import SETTINGS, Command, Group
+from holdfast.client.cli.groups import SETTINGS, Command, Group, begin_command
 from holdfast.client.cli.login.commands import METHODS, log_in
 from holdfast.proto.errors import NotFound
 
@@ -84,7 +84,9 @@ def auth(ctx: click.Context, method: str | None) -> None:
     if method is None:
         raise click.exceptions.NoArgsIsHelpError(ctx)
     arguments = ctx.meta.get("holdfast.login", ())
-    log_in(ctx.ensure_object(App), arguments, method, "")
+    app = ctx.ensure_object(App)
+    begin_command(app, ctx)
+    log_in(app, arguments, method, "")
 
 
 @auth.command("list", cls=Command, context_settings=SETTINGS)

@@ -1,0 +1,95 @@
+"""Reports the flags, arguments and variables with which a command may not do what its user means.
+
+An empty value usually counts as not given, and that is often the widest choice: no role, no TTL, the root namespace. So
+every empty value is doubtful, unless its flag is listed here. This module is imported only if there is such a value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+from holdfast.client.cli.requests.consequences import Consequence, find_consequence
+from holdfast.client.config import CONTEXT_VARIABLE, VARIABLE_PREFIXES
+from holdfast.client.local_errors import LocalError
+
+if TYPE_CHECKING:
+    from holdfast.client.cli.app import App
+
+_HARMLESS = frozenset(
+    {"-description", "-display-name", "-field", "-mfa", "-timeout"}
+    | {"-audit-non-hmac-request-keys", "-audit-non-hmac-response-keys", "-allowed-managed-keys"}
+    | {"-allowed-response-headers", "-passthrough-request-headers", "-delegated-auth-accessors"}
+    | {"azure-vault apply -managed-identity-role", "notification allow -host", "notification allow -network"}
+    | {"auth tune -plugin-version", "secrets tune -plugin-version", "ssh an argument"}
+    | {"notification write -path", "notification write -type"}  # the server decides on these
+)
+"""The flags, of all commands or of one, whose empty value clears a setting or has no effect on access and data."""
+
+_FLAG_BY_VARIABLE = {"ADDR": "addresses", "NAMESPACE": "namespace", "TOKEN": "token", "WRAP_TTL": "wrap_ttl_s"}
+
+
+def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
+    """Warn of each doubtful value. Under `strict_requests`, raise LocalError if the command changes something."""
+    if app.follows(Difference.EMPTY_VALUES):
+        return
+    consequence = find_consequence(app.command, parameters)
+    doubts = [] if consequence is Consequence.READS else list(_describe_empty_parameters(app))
+    context_doubts = []
+    if consequence is not Consequence.LOCAL:
+        with suppress(LocalError):  # the command reports an invalid setting itself
+            app = app.for_holdfast()
+            context_doubts += _describe_context_doubts(app)
+            doubts += () if consequence is Consequence.READS else _describe_empty_variables(app)
+    stops_change = OnStrict.REJECT if consequence is Consequence.CHANGES else OnStrict.WARN
+    stops_migration = OnStrict.REJECT if consequence is Consequence.MIGRATES else stops_change
+    for problem, advice in context_doubts:
+        report_doubtful(app, problem, advice, on_strict=stops_change)
+    for problem, advice in doubts:
+        report_doubtful(app, problem, advice, on_strict=stops_migration)
+
+
+def _describe_empty_parameters(app: App) -> Iterator[tuple[str, str]]:
+    for name in dict.fromkeys(app.empty_parameters):
+        if _HARMLESS.isdisjoint((name, f"{app.command} {name}")):
+            advice = "for the root namespace, write -namespace=root" if name == "-namespace" else ""
+            yield f"{name} is empty, as with an unset variable", advice or "give it a value, or omit it"
+
+
+def _describe_context_doubts(app: App) -> Iterator[tuple[str, str]]:
+    if app.context is None:
+        return
+    from holdfast.client.contexts.selection import find_contradictions, find_empty_selectors
+
+    for name in find_empty_selectors(app.environment, app.settings):
+        yield f"{name} is empty, so this command uses the {app.describe_target()}", "give it a value, or unset it"
+    for name in find_contradictions(app.context, app.environment, app.settings):
+        subject, advice = (
+            ("cluster", "unset it") if name.endswith("_ADDR") else ("namespace", "pass -namespace instead")
+        )
+        yield f"{name} names another {subject}, but is ignored: this command uses the {app.describe_target()}", advice
+
+
+def _describe_empty_variables(app: App) -> Iterator[tuple[str, str]]:
+    for name in _find_empty_variables(app):
+        if not name.endswith("_TOKEN"):
+            yield f"{name} is empty, so it is ignored. The target is {app.describe_target()}", "set it, or unset it"
+        elif app.command not in ("auth", "login") and app.config().token:
+            yield f"{name} is empty, so this command uses another token", "set it, or unset it"
+
+
+def _find_empty_variables(app: App) -> Iterator[str]:
+    """Yield the empty variables that would have decided a setting."""
+    variables = app.variables
+    for suffix, flag in _FLAG_BY_VARIABLE.items():
+        if flag in app.settings or (app.context is not None and suffix != "WRAP_TTL"):
+            continue
+        names = [name for prefix in VARIABLE_PREFIXES if (name := f"{prefix}_{suffix}") in variables]
+        if names and not variables[names[0]].strip():
+            yield names[0]
+    has_address = "addresses" in app.settings or variables.get("HOLDFAST_ADDR", "").strip()
+    if app.context is None and not has_address and not variables.get(CONTEXT_VARIABLE, "unset").strip():
+        yield CONTEXT_VARIABLE
