@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -31,6 +31,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
+    from holdfast.client.cli.requests.api_client import ApiClient
     from holdfast.client.cli.vault.client import VaultClient
     from holdfast.client.sync import Client
 
@@ -46,13 +47,15 @@ class App(Target):
             raise LocalError(f"HOLDFAST_FORMAT must be table, json or yaml, not {chosen!r}.", field="format")
         return Format(chosen)
 
-    def client(self, **overrides: Any) -> Client:
-        """Return a client configured from the flags and the environment. The caller must close it.
+    def client(self, **overrides: Any) -> ApiClient:
+        """Return the client that this program uses for the command. The caller must close it.
 
         With -output-curl-string or -output-policy, the client prints the first request instead of sending it.
         """
-        if self.follows(Difference.REQUESTS):
-            return cast("Client", self.vault_client(**overrides))
+        return self.vault_client(**overrides) if self.follows(Difference.REQUESTS) else self.grpc_client(**overrides)
+
+    def grpc_client(self, **overrides: Any) -> Client:
+        """Return the client of `holdfast`, which also has the typed calls, such as `kv` and `sys`."""
         from holdfast.client.cli.requests.command_client import CommandClient, Output
 
         outputs = [output for output in Output if self.settings.get(f"output_{output.value}")]
@@ -90,12 +93,17 @@ class App(Target):
         """
         from holdfast.client.cli.requests.command_client import QuietClient
 
-        if self.shows_requests or self.config().wrap_ttl_s:
+        if self.replaces_responses:
             raise LocalError(
                 "this command sends many requests, so it does not support -output-curl-string, -output-policy or"
                 " -wrap-ttl."
             )
         return self._create_client(make or QuietClient, overrides)
+
+    @property
+    def replaces_responses(self) -> bool:
+        """Whether the command prints its request or a wrapping token instead of a response."""
+        return bool(self.shows_requests or self.config().wrap_ttl_s)
 
     @contextmanager
     def preparing(self, client: Client) -> Iterator[Client]:
@@ -103,13 +111,8 @@ class App(Target):
 
         These reads are sent even with -output-curl-string or -output-policy, and their responses are never wrapped.
         """
-        if not (self.shows_requests or self.config().wrap_ttl_s):
+        if not self.replaces_responses:
             yield client
-            return
-        if self.follows(Difference.REQUESTS):
-            from holdfast.client.cli.vault.connection import create_client
-
-            yield cast("Client", create_client(self, self.config(wrap_ttl_s=0), shows_requests=False))
             return
         from holdfast.client.cli.requests.command_client import QuietClient
 

@@ -147,7 +147,7 @@ def show(app: App, name: str | None) -> None:
     Example:
       holdfast azure-vault show production-kv
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         state = _read(client, _to_prefix(name))
     app.show(asdict(state), lambda: format_vault(state))
 
@@ -165,7 +165,7 @@ def policy(app: App, role: str, names: tuple[str, ...]) -> None:
     Example:
       holdfast azure-vault policy key-vault-secrets-user shop billing
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         policies = {known.name: known.policy for known in _read(client, "").roles}
     document = policies.get(ROLE_PREFIX + role.removeprefix(ROLE_PREFIX))
     if document is None:

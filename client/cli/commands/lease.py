@@ -8,12 +8,10 @@ from holdfast.client import config
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.tokens import tokens_dialect
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
-from holdfast.client.cli.output.responses import envelope
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import InvalidArgument, NotFound
 
 
 @click.group("lease", cls=Group, context_settings=SETTINGS)
@@ -55,9 +53,7 @@ def renew(app: App, lease_id: str, increment: str) -> None:
       holdfast lease renew database/creds/web/LEASE
       holdfast lease renew -increment=1h database/creds/web/LEASE
     """
-    parameters = {"lease_id": lease_id} | (
-        {"increment": increment or 0} if increment or app.follows(Difference.REQUESTS) else {}
-    )
+    parameters = {"lease_id": lease_id} | tokens_dialect(app).renewal_parameters(increment)
     with app.client() as client:
         response = client.logical.write("sys/leases/renew", parameters)
     show_response(app, response, "")
@@ -91,46 +87,8 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local
         raise LocalError("-force requires -prefix.", field="-force")
     if local and not prefix:
         raise LocalError("-local requires -prefix.", field="-local")
-    if app.follows(Difference.NOTHING_TO_DO):
-        _revoke_as_vault(app, lease_id.strip("/"), prefix=prefix, force=force, sync=sync, local=local)
-        return
-    if force and sync:
-        raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
-    data: dict[str, object] = {"sync": True} if sync else {}
-    if prefix:
-        call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{lease_id.lstrip('/')}"  # a final slash warns
-    else:
-        call, data = "sys/leases/revoke", {"lease_id": lease_id, "sync": sync}
-    if prefix and sync and (local or _is_local_by_default(app)):
-        data["local"] = True
-    with app.client() as client:
-        try:
-            response = client.logical.write(call, data)
-        except InvalidArgument:
-            if not data.pop("local", False):
-                raise
-            response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
-    tokens = (response.data or {}).get("revoked")
-    if tokens == 0:
-        notes = "".join(f" Note that {warning}." for warning in response.warnings[1:])  # the first repeats the error
-        raise NotFound(f"nothing was revoked: no lease or token exists under this path.{notes}")
-    if tokens is not None:
-        app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
-        return
-    show_response(app, response, "", done="Revoked." if sync else "Revocation queued.")
-
-
-def _revoke_as_vault(app: App, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
-    data = {} if force else {"sync": sync}
-    if prefix and sync and (local or _is_local_by_default(app)):
-        data["local"] = True
-    app.write(f"sys/leases/revoke{'-force' if force else '-prefix' if prefix else ''}/{target}", data)
-    if force:
-        click.echo(f"Success! Force revoked any leases with prefix: {target}")
-    elif sync:
-        click.echo(f"Success! Revoked {'any leases with prefix' if prefix else 'lease'}: {target}")
-    else:
-        click.echo("All revocation operations queued successfully!")
+    local = prefix and sync and (local or _is_local_by_default(app))
+    tokens_dialect(app).revoke_leases(lease_id, prefix=prefix, force=force, sync=sync, local=local)
 
 
 def _is_local_by_default(app: App) -> bool:

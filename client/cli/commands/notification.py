@@ -199,7 +199,7 @@ def delete(app: App, name: str) -> None:
 
 @contextmanager
 def _connect(app: App) -> Iterator[Notifications]:
-    with app.client() as client:
+    with app.grpc_client() as client:
         yield Notifications(client)
 
 

@@ -19,7 +19,8 @@ from holdfast.client.agent.schedule import Backoff, Settling
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.groups import SETTINGS, Command
-from holdfast.client.cli.kv.paths import SecretLocation, locate
+from holdfast.client.cli.kv.paths import locate
+from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.config import CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE, ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT, keep_token

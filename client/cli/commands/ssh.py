@@ -22,8 +22,8 @@ from holdfast.client.system import programs, signals
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 if TYPE_CHECKING:
+    from holdfast.client.cli.requests.api_client import ApiClient
     from holdfast.client.results import LogicalResponse
-    from holdfast.client.sync import Client
 
 _EXTENSIONS = ("X11-forwarding", "agent-forwarding", "port-forwarding", "pty", "user-rc")
 """What Vault's command asks a certificate to permit."""
@@ -187,7 +187,7 @@ def _local_user() -> str:
         raise LocalError("the local user has no name. Give the destination as USER@HOST.") from None
 
 
-def _sign(client: Client, path: str, request: dict[str, str]) -> LogicalResponse:
+def _sign(client: ApiClient, path: str, request: dict[str, str]) -> LogicalResponse:
     """Request a certificate with ssh's usual extensions, or with the role's defaults if it does not allow them all."""
     try:
         return client.logical.write(path, {**request, "extensions": {f"permit-{name}": "" for name in _EXTENSIONS}})

@@ -59,7 +59,7 @@ def status(app: App, *, ready: bool) -> None:
     if app.follows(Difference.OUTPUT):
         context.exit(_show_as_vault(app, ready=ready))
     try:
-        with app.client(max_retries=0) as client:
+        with app.grpc_client(max_retries=0) as client:
             seal_status = client.sys.seal_status()
     except HoldfastError as error:
         app.print_error(error)
@@ -107,7 +107,7 @@ def _read_leader(app: App, status: SealStatus) -> dict[str, Any]:
     try:
         config = app.config()
         only_this_node = {"addresses": config.url(config.targets[0])} if len(config.targets) > 1 else {}
-        with app.client(
+        with app.grpc_client(
             max_retries=0, namespace="", wrap_ttl_s=0, timeout_s=_SERVICE_TIMEOUT_S, **only_this_node
         ) as client:
             leader = client.logical.read("sys/leader").data or {}
@@ -130,7 +130,7 @@ def _read_service(app: App, status: SealStatus) -> ServiceStatus | None:
     if not (status.ready and app.config().token):
         return None
     try:
-        with app.client(max_retries=0, namespace="", timeout_s=_SERVICE_TIMEOUT_S) as client:
+        with app.grpc_client(max_retries=0, namespace="", timeout_s=_SERVICE_TIMEOUT_S) as client:
             return client.sys.service_status()
     except HoldfastError:
         return None

@@ -9,16 +9,13 @@ import click
 from holdfast.client.cli.app import App, hidden, pass_app
 from holdfast.client.cli.commands.access_analysis import format_token_access
 from holdfast.client.cli.commands.audit_search import period_options, query_cluster, warn_of_gaps
-from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.tokens import tokens_dialect
 from holdfast.client.cli.flags import field_option, ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.input.text import input_line
 from holdfast.client.cli.output.auth_output import show_auth
-from holdfast.client.cli.output.formats import pairs
-from holdfast.client.cli.output.responses import envelope
 from holdfast.client.config import checked_token
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
@@ -113,30 +110,9 @@ def create(
         "type": arguments["type"],
         "renewable": None if arguments["renewable"] else False,
     }
-    is_vault = app.follows(Difference.TOKEN_CREATION)
-    path = f"{_CREATE}/{role}" if role else _CREATE
-    if arguments["orphan"] and (role or is_vault):
-        parameters["no_parent"] = True
-    elif arguments["orphan"]:
-        path = f"{_CREATE}-orphan"
     chosen = {name: value for name, value in parameters.items() if value or value is False}
-    if is_vault:
-        chosen = _VAULT_DEFAULTS | {"renewable": arguments["type"] != "batch"} | chosen
-    with app.client() as client:
-        response = client.logical.write(path, chosen)
+    response = tokens_dialect(app).create(role, chosen, orphan=arguments["orphan"])
     show_auth(app, response, field)
-
-
-_CREATE = "auth/token/create"
-_VAULT_DEFAULTS = {
-    "ttl": "0s",
-    "explicit_max_ttl": "0s",
-    "period": "0s",
-    "display_name": "",
-    "num_uses": 0,
-    "type": "service",
-    "entity_alias": "",
-}
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
@@ -163,14 +139,7 @@ def lookup(app: App, named: str | None, accessor: str, ask: bool, field: str) ->
             response = client.logical.write("auth/token/lookup", {"token": other})
         else:
             response = client.logical.read("auth/token/lookup-self")
-    data = response.data or {}
-    if app.follows(Difference.OUTPUT):
-        show_response(app, response, field)
-    elif field:
-        app.show_field(data, field)
-    else:
-        # Fields appear under `.data`, as in Vault, and at the top level, as in earlier releases.
-        app.show(envelope(response) | data | {"data": data}, lambda: pairs(data))
+    tokens_dialect(app).show_lookup(response, field)
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
@@ -192,7 +161,7 @@ def renew(
       holdfast token renew
       holdfast token renew -accessor=ACCESSOR -increment=24h
     """
-    parameters = {"increment": increment or 0} if increment or app.follows(Difference.REQUESTS) else {}
+    parameters = tokens_dialect(app).renewal_parameters(increment)
     required_s = parse_duration(increment or "0", field="-increment").total_seconds() if fail_if_not_fulfilled else 0
     other = _target_token(app, named, accessor)
     with app.client() as client:
@@ -253,7 +222,7 @@ def revoke(
     with app.client() as client:
         if itself:
             client.logical.write("auth/token/revoke-self", {})
-            if app.context is not None and client.token == app.context.token:
+            if app.context is not None and app.config().token == app.context.token:
                 from holdfast.client.contexts.store import ContextStore
 
                 ContextStore(app.home).remove_token(app.context.name)
@@ -283,7 +252,7 @@ def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
     if len(tokens) > 1:
         raise LocalError("expected one path, optionally preceded by a token.", field="path")
     other = _target_token(app, tokens[0] if tokens else None, accessor)
-    paths: dict[str, Any] = {"path": path} if app.follows(Difference.REQUESTS) else {"paths": [path]}
+    paths = tokens_dialect(app).capability_parameters(path)
     with app.client() as client:
         if accessor:
             response = client.logical.write("sys/capabilities-accessor", {**paths, "accessor": accessor})

@@ -15,7 +15,7 @@ from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
-    from holdfast.client.sync import Client
+    from holdfast.client.cli.requests.api_client import ApiClient
 
 
 @click.group("transit", cls=Group, context_settings=SETTINGS)
@@ -81,7 +81,7 @@ def _import_key(app: App, path: str, operation: str, key: str, data: tuple[str, 
     app.show({}, lambda: "Success!" if app.follows(Difference.OUTPUT) else "Imported.")
 
 
-def _wrap_key(client: Client, mount: str, secret: bytes) -> str:
+def _wrap_key(client: ApiClient, mount: str, secret: bytes) -> str:
     """Wrap the key with a fresh AES key, which is itself encrypted to the mount's RSA wrapping key."""
     library = _Cryptography()
     hashes, padding = library.hashes, library.padding

@@ -39,7 +39,7 @@ def _completer(find: Find) -> Completer:
 
     def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> Items:  # noqa: ARG001
         try:
-            with context.obj.client(timeout_s=CALL_S, max_retries=0, wrap_ttl_s=0) as client:
+            with context.obj.grpc_client(timeout_s=CALL_S, max_retries=0, wrap_ttl_s=0) as client:
                 names = {name for name in find(client, context, incomplete) if name.startswith(incomplete)}
                 names.discard(_directory(incomplete))
         except HoldfastError:

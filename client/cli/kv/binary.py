@@ -5,17 +5,17 @@ from __future__ import annotations
 import base64
 import os
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import click
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.kv import KvDialect
 from holdfast.client.cli.kv.output_file import create_output
-from holdfast.client.cli.kv.paths import connect
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.proto.errors import FailedPrecondition
 
 _KEY = "value_base64"
 
@@ -38,23 +38,11 @@ def read_binary(name: str) -> dict[str, Any]:
     return {_KEY: base64.b64encode(content).decode()}
 
 
-def save_binary(app: App, mount: str, path: str, *, version: int, name: str, force: bool) -> None:
+def save_binary(app: App, secret: KvDialect, *, version: int, name: str, force: bool) -> None:
     """Write the file that a secret holds to a private file, or to standard output for "-"."""
     if name == "-" and sys.stdout.isatty():
         raise LocalError("binary data is not printed to a terminal. Name a file, or use a pipe.", field="binary")
-    with connect(app, mount, path, versioned=bool(version)) as (client, location):
-        data: dict[str, Any] | None
-        if app.follows(Difference.OUTPUT):
-            from holdfast.client.cli.vault import kv as vault_kv
-
-            data = dict(vault_kv.read_data(client, location, version))
-        elif location.versioned:
-            data = client.kv.get(location.name, version=version, mount=location.mount).data
-        else:
-            data = client.logical.read(location.path).data
-    if data is None:
-        raise NotFound("this version is deleted or destroyed. See `holdfast kv metadata get` for the others.")
-    content = _decode(data)
+    content = _decode(secret.read_data(version))
     if name == "-":
         click.echo(content, nl=False)
         return
@@ -65,7 +53,7 @@ def save_binary(app: App, mount: str, path: str, *, version: int, name: str, for
     app.print_message(f"Wrote {len(content):,} bytes to {name}.")
 
 
-def _decode(data: dict[str, Any]) -> bytes:
+def _decode(data: Mapping[str, Any]) -> bytes:
     try:
         if data.keys() == {_KEY}:
             return base64.b64decode(data[_KEY], validate=True)

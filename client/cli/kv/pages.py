@@ -53,3 +53,8 @@ def print_line(app: App, text: str) -> None:
 def count_secrets(count: int) -> str:
     """Format a number of secrets, such as "1 secret"."""
     return f"{count} secret{'' if count == 1 else 's'}"
+
+
+def format_versions(versions: list[int]) -> str:
+    """Name versions, such as "versions 1, 2"."""
+    return f"version{'s' if len(versions) > 1 else ''} {', '.join(map(str, versions))}"

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.local_errors import LocalError
 from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
+    from holdfast.client.cli.requests.api_client import ApiClient
     from holdfast.client.sync import Client
-
-_READING_COMMANDS = ("kv get", "kv list", "kv metadata get")
-"""They ignore an empty segment, which results from joining a folder and a key with a slash. The others do not, because
-with an unset variable, `secret/$TEAM/db` would change another secret."""
 
 
 def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple[str, str]:
@@ -39,75 +34,56 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
     return mount.strip("/"), rest
 
 
-@dataclass(frozen=True)
-class SecretLocation:
-    """The location of a secret.
+def look_up_mount(app: App, reader: ApiClient, mount: str, guess: SecretLocation) -> dict[str, Any] | None:
+    """Describe the mount of a path. Return None if that fails for a request that is only printed."""
+    try:
+        return reader.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or guess.path}").data or {}
+    except HoldfastError:
+        if not app.shows_requests:
+            raise
+    app.caution(
+        f"the mount could not be looked up, so this output assumes KV version 2 at {guess.mount}/. If that is"
+        " wrong, set -mount. For version 1, use `holdfast read`, `write`, `list` or `delete` instead of `kv`."
+    )
+    return None
 
-    mount: the engine's mount path, which may have several segments.
-    name: the path under the mount.
-    versioned: whether the mount is KV version 2.
-    """
 
-    mount: str
-    name: str
-    versioned: bool = True
-
-    @property
-    def path(self) -> str:
-        """The full path, including the mount."""
-        return f"{self.mount}/{self.name}".rstrip("/")
-
-    def api_path(self, route: str) -> str:
-        """Return the path in the API. Only a versioned mount has routes such as "data"."""
-        return f"{self.mount}/{route}/{self.name}".rstrip("/") if self.versioned else self.path
+def name_in_mount(mount_path: str, guess: SecretLocation, *, whole_mount: bool) -> str:
+    """Return the part of a path below its mount. Raises LocalError if that is empty, unless `whole_mount` is set."""
+    name = guess.path.removeprefix(mount_path).strip("/")
+    if not name and not whole_mount:
+        raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
+    return name
 
 
 def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool = False) -> SecretLocation:
     """Resolve a secret's location by looking up its mount. Raises LocalError like `mount_and_path`.
 
-    If the token cannot see the mount, the location is guessed: the request will be denied anyway. Vault's API gets no
-    guess, because a version 1 mount would store a request for version 2 as it is.
+    If the token cannot see the mount, the location is guessed: the request will be denied anyway.
     """
-    is_vault = app.follows(Difference.REQUESTS)
-    if is_vault or app.command in _READING_COMMANDS:
-        path = re.sub("/+", "/", path)
     guess = SecretLocation(*mount_and_path(mount, path, whole_mount=whole_mount))
-    whole = f"{mount.strip('/')}/{path.strip('/')}".strip("/") if mount.strip("/") else guess.path
     try:
-        with app.preparing(client) as reading:
-            response = reading.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or whole}").data or {}
-    except HoldfastError as error:
-        if app.shows_requests:  # printing a request needs no cluster
-            app.caution(
-                f"the mount could not be looked up, so this output assumes KV version 2 at {guess.mount}/. If that is"
-                " wrong, set -mount. For version 1, use `holdfast read`, `write`, `list` or `delete` instead of `kv`."
-            )
-        elif is_vault or not isinstance(error, NotFound | PermissionDenied | Unimplemented):
-            raise
+        with app.preparing(client) as reader:
+            described = look_up_mount(app, reader, mount, guess)
+    except (NotFound, PermissionDenied, Unimplemented):
         return guess
-    mount_path = str(response["path"]).strip("/")
-    if not is_vault and mount.strip("/") not in ("", mount_path):
+    if described is None:
         return guess
-    name = whole.removeprefix(mount_path).strip("/")
-    if is_vault and mount.strip("/"):
-        name = path.strip("/")  # Vault's command drops a folder in -mount
-    if not name and not whole_mount:
-        raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
-    version = (response.get("options") or {}).get("version")
-    versioned = response["type"] == "kv" and (version == "2" if is_vault else version != "1")
-    return SecretLocation(mount_path, name, versioned)
+    mount_path = str(described["path"]).strip("/")
+    if mount.strip("/") not in ("", mount_path):
+        return guess
+    versioned = described["type"] == "kv" and (described.get("options") or {}).get("version") != "1"
+    return SecretLocation(mount_path, name_in_mount(mount_path, guess, whole_mount=whole_mount), versioned)
 
 
-def locate_versioned(app: App, client: Client, mount: str, path: str) -> SecretLocation:
-    """Resolve a location like `locate`, and raise LocalError if the mount is not versioned."""
-    location = locate(app, client, mount, path)
+def require_versioning(location: SecretLocation) -> None:
+    """Raise LocalError if the mount is not versioned."""
     if not location.versioned:
         raise LocalError(
             f"this command needs versioning, which {location.mount}/ does not have. Enable it with `holdfast kv"
             f" enable-versioning {location.mount}`.",
             field="path",
         )
-    return location
 
 
 def short_path_hint(location: SecretLocation) -> str:
@@ -120,25 +96,25 @@ def short_path_hint(location: SecretLocation) -> str:
 
 
 @contextmanager
+def explaining_api_path(location: SecretLocation) -> Iterator[None]:
+    """Add `short_path_hint` to an error that an API path would explain."""
+    try:
+        yield
+    except (NotFound, PermissionDenied) as error:
+        if hint := short_path_hint(location):
+            error.message = f"{error.message.removesuffix('.')}. {hint}"
+            error.args = (error.message,)
+        raise
+
+
+@contextmanager
 def connect(
     app: App, mount: str, path: str, *, versioned: bool = False, whole_mount: bool = False
 ) -> Iterator[tuple[Client, SecretLocation]]:
-    """Yield a client and the location of a path. An error that an API path would explain gets `short_path_hint`."""
-    with app.client() as client:
+    """Yield a gRPC client and the location of a path. versioned: raise LocalError for a version 1 mount."""
+    with app.grpc_client() as client:
+        location = locate(app, client, mount, path, whole_mount=whole_mount)
         if versioned:
-            location = locate_versioned(app, client, mount, path)
-        else:
-            location = locate(app, client, mount, path, whole_mount=whole_mount)
-        try:
+            require_versioning(location)
+        with explaining_api_path(location):
             yield client, location
-        except (NotFound, PermissionDenied) as error:
-            if hint := short_path_hint(location):
-                error.message = f"{error.message.removesuffix('.')}. {hint}"
-                error.args = (error.message,)
-            raise
-
-
-def warn_of_api_path(app: App, location: SecretLocation) -> None:
-    """Print `short_path_hint` after a command that succeeds whether or not the secret exists."""
-    if hint := short_path_hint(location):
-        app.warn(hint)

@@ -83,9 +83,9 @@ def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags:
     parameters |= {name: True for name in ("keep_newer", "recover_destroyed") if flags[name]}
     report = _Report()
     if snapshot not in ("auto", "none") and Path(snapshot).is_file():
-        with app.client(namespace="") as client:  # only the root namespace accepts an upload
+        with app.grpc_client(namespace="") as client:  # only the root namespace accepts an upload
             parameters["snapshot"] = client.snapshots.load(snapshot)
-    with app.client() as client:
+    with app.grpc_client() as client:
         report.collect(client, {**parameters, "preview": True})
         if not (report.results or report.enables_mount):
             raise NotFound(f"no secrets were found below {parameters['path']}.")

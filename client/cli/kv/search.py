@@ -12,8 +12,10 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.flags import mount_option
 from holdfast.client.cli.groups import SETTINGS, Command
+from holdfast.client.cli.kv import requests
 from holdfast.client.cli.kv.pages import print_line
-from holdfast.client.cli.kv.paths import SecretLocation, connect, short_path_hint
+from holdfast.client.cli.kv.paths import connect, short_path_hint
+from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.cli.output.formats import Format
 from holdfast.proto.errors import NotFound
 
@@ -60,9 +62,8 @@ def search(app: App, path: str, words: tuple[str, ...], search_in: str, limit: i
 
 def _matches(client: Client, location: SecretLocation, parameters: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield the matches as their pages arrive, each with its full path."""
-    folder = f"{location.mount}/metadata/{location.name}" if location.versioned else location.path
     while True:
-        page = client.logical.list(folder, parameters).data or {}
+        page = requests.list_keys(location, parameters).send(client).data or {}
         for match in page["matches"]:
             yield {**match, "path": f"{location.path}/{match['path']}"}
         if not page["next"]:

@@ -64,7 +64,7 @@ def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bo
     if source.endswith("/"):
         destination = destination.removesuffix("/") + "/"
     results: list[dict[str, Any]] = []
-    with app.client() as client:
+    with app.grpc_client() as client:
         try:
             for page in pages(
                 client, f"sys/kv/{verb}", {"source": source, "destination": destination, "preview": preview}

@@ -16,8 +16,8 @@ from holdfast.client.system.sockets import REUSE_ADDRESS
 from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:
-    from holdfast.client import Client
     from holdfast.client.cli.app import App
+    from holdfast.client.cli.requests.api_client import ApiClient
     from holdfast.client.results import LogicalResponse
 
 PORT = 8250
@@ -123,7 +123,7 @@ def log_in_by_browser(app: App, arguments: dict[str, str], path: str) -> Logical
         return client.logical.read(f"auth/{path.strip('/')}/oidc/callback", callback)
 
 
-def _log_in_by_device_code(client: Client, path: str, authorization: dict[str, Any]) -> LogicalResponse:
+def _log_in_by_device_code(client: ApiClient, path: str, authorization: dict[str, Any]) -> LogicalResponse:
     """Poll until the user has entered the code on another device."""
     click.echo(
         f"Log in on any device, at:\n\n    {authorization['auth_url']}\n\nwith the code {authorization['user_code']}",

@@ -127,7 +127,7 @@ def log_in(
             " add -path=PATH; see `holdfast auth list`."
         ) from None
     if (response.auth or {}).get("mfa_requirement"):
-        with app.client(token="", wrap_ttl_s=0) as client:
+        with app.grpc_client(token="", wrap_ttl_s=0) as client:
             response = client.logged_in(response, _prompt_passcode)
     token = token_of(response)
     if token_only:
@@ -144,7 +144,7 @@ def log_in(
 def _log_in_as_vault(
     app: App, arguments: tuple[str, ...], method: str, path: str, *, stores: bool, prints: bool, field: str
 ) -> None:
-    if not stores and app.follows(Difference.WRAPPED_LOGIN):
+    if not stores:  # `Difference.WRAPPED_LOGIN`
         app.login_wrap_ttl_s = app.config(token="").wrap_ttl_s
     try:
         response = (

@@ -42,7 +42,7 @@ def revoke_leases(app: App, *, prefix: str, dry_run: bool, yes: bool) -> None:
     """
     if not (dry_run or yes or app.interactive):
         raise click.UsageError("there is no terminal to confirm at: review the list with -dry-run, then pass -yes")
-    with app.without_vault_variables().client() as client:
+    with app.without_vault_variables().grpc_client() as client:
         leases = _list_leases(client, prefix)
         ids = [lease["lease_id"] for lease in leases if not lease["skipped"]]
         if dry_run or not ids:

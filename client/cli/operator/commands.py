@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -10,19 +9,16 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.status import status_facts, status_text
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.node import node_dialect
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.errors import EXIT_LOCAL, EXIT_REMOTE
-from holdfast.client.cli.output.formats import Format, table
-from holdfast.client.cluster_status import read_cluster_status
+from holdfast.client.cli.output.formats import table
 from holdfast.client.local_errors import LocalError
-from holdfast.common.openpgp import dearmor
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
-    from holdfast.client.operator_results import ClusterUnseal, InitResult
-    from holdfast.client.sync import Client
+    from holdfast.client.operator_results import ClusterUnseal
 
 
 @click.group("operator", cls=Group, context_settings=SETTINGS)
@@ -130,54 +126,7 @@ def init(
         key_threshold = recovery_threshold
         pgp_keys = recovery_pgp_keys
     threshold = min(3, key_shares) if key_threshold is None else key_threshold
-    if app.follows(Difference.OUTPUT):
-        from holdfast.client.cli.vault import keys
-
-        keys.initialize(app, key_shares, threshold, ",".join(pgp_keys), root_token_pgp_key, is_recovery=is_recovery)
-        return
-    if threshold > key_shares or (threshold == 1 and key_shares > 1):
-        raise LocalError("-key-threshold must be between 2 and -key-shares, or 1 with a single share.", field="-t")
-    with app.client() as client:
-        if pgp_keys or root_token_pgp_key:
-            result = _init_encrypted(client, key_shares, threshold, ",".join(pgp_keys), root_token_pgp_key)
-            warnings = () if app.format is Format.TABLE else result.warnings  # in that format, they were printed
-        else:
-            result = client.sys.init(shares=key_shares, threshold=threshold)
-            warnings = result.warnings
-    for warning in warnings:
-        app.caution(warning)
-    value = {
-        "unseal_keys": list(result.shares),
-        "unseal_keys_b64": list(result.shares),  # Vault's field name; `operator unseal` accepts them unchanged
-        "unseal_shares": len(result.shares),
-        "unseal_threshold": threshold,
-        "root_token": result.root_token,
-        **({} if result.vault_mode is None else {"vault_mode": result.vault_mode}),
-    }
-    if is_recovery:
-        value |= {
-            "recovery_keys_b64": list(result.shares),
-            "recovery_keys_shares": len(result.shares),
-            "recovery_keys_threshold": threshold,
-        }
-    lines = [
-        f"{'Recovery' if is_recovery else 'Unseal'} Key {number}: {share}"
-        for number, share in enumerate(result.shares, 1)
-    ]
-    lines += ["", f"Initial Root Token: {result.root_token}", ""]
-    lines.append(
-        f"This is the only copy. Give each of the {len(result.shares)} keys to a different person, and store the"
-        f" token securely.\nAny {threshold} of the keys unseal a node (holdfast operator unseal) after it is"
-        " sealed or restarted.\nWithout them the data cannot be decrypted."
-    )
-    if result.vault_mode:
-        lines += ["", "Vault mode is on."]
-    elif result.vault_mode is not None:
-        lines += [
-            "",
-            "Vault mode is off. For policies and tools written for Vault, see `holdfast operator vault-mode`.",
-        ]
-    app.show(value, lambda: "\n".join(lines))
+    node_dialect(app).initialize(key_shares, threshold, ",".join(pgp_keys), root_token_pgp_key, is_recovery=is_recovery)
 
 
 @operator.command(context_settings=SETTINGS)
@@ -209,19 +158,12 @@ def unseal(app: App, share: str | None, reset: bool, cluster: bool) -> None:  # 
     if cluster:
         _unseal_cluster(app, share or "")
         return
-    if app.follows(Difference.OUTPUT):
-        from holdfast.client.cli.vault import node
-
-        node.unseal(app, {"reset": True} if reset else {"key": share})
-        return
-    with app.client() as client:
-        status = client.sys.unseal(share or "", reset=reset)
-    app.show(status_facts(status), lambda: status_text(status))
+    node_dialect(app).unseal(share)
 
 
 def _unseal_cluster(app: App, share: str) -> None:
     app.command = "operator unseal -cluster"  # Vault has no such command
-    with app.client() as client:
+    with app.grpc_client() as client:
         ceremony = client.sys.unseal_cluster(share)
     app.show(_ceremony_facts(ceremony), lambda: _ceremony_text(ceremony))
     only_this_node = not (ceremony.done or ceremony.status.nonce)
@@ -264,12 +206,7 @@ def seal(app: App) -> None:
     Example:
       holdfast operator seal
     """
-    if app.follows(Difference.REQUESTS):
-        app.write("sys/seal")
-    else:
-        with app.client() as client:
-            client.sys.seal()
-    app.print_message("The node is sealed.", vault="Success! Vault is sealed.")
+    node_dialect(app).seal()
 
 
 @operator.command("step-down", context_settings=SETTINGS)
@@ -281,58 +218,16 @@ def step_down(app: App) -> None:
     Example:
       holdfast operator step-down
     """
-    if app.follows(Difference.OUTPUT):
-        from holdfast.client.cli.vault import settings
-
-        app.write("sys/step-down")
-        click.echo(f"Success! Stepped down: {settings.server_address(app).origin}")
-        return
-    with app.client() as client:
-        successor = client.sys.step_down()
-    value: dict[str, Any] = {"new_leader_id": successor or None}
-    text = f"{successor} is now the leader." if successor else "The leader stepped down; another node is being elected."
-    app.show(value, lambda: text)
-
-
-def _init_encrypted(client: Client, shares: int, threshold: int, key_files: str, token_key_file: str) -> InitResult:
-    """Initialize the cluster, and return the OpenPGP messages in base64, as Vault does."""
-    from holdfast.client.cli.operator.keys import read_key_files
-    from holdfast.client.operator_results import InitResult
-
-    parameters = {
-        "secret_shares": shares,
-        "secret_threshold": threshold,
-        "pgp_keys": read_key_files(key_files),
-        "root_token_pgp_key": "".join(read_key_files(token_key_file)),
-    }
-    response = client.logical.write("sys/init", parameters)
-    created = response.data or {}
-    return InitResult(
-        shares=tuple(map(_on_one_line, created["keys"])),
-        root_token=_on_one_line(created["root_token"]),
-        warnings=tuple(response.warnings),
-    )
-
-
-def _on_one_line(text: str) -> str:
-    packets = dearmor(text)
-    return base64.b64encode(packets).decode() if packets else text
+    node_dialect(app).step_down()
 
 
 def _show_whether_initialized(app: App) -> int:
     """Print the result of `operator init -status` and return the exit code."""
+    node = node_dialect(app)
     try:
-        if app.follows(Difference.REQUESTS):
-            initialized = app.vault_client(wrap_ttl_s=0).read("sys/init").body["initialized"]
-        else:
-            with app.client() as client:
-                initialized = read_cluster_status(client).initialized
+        initialized = node.is_initialized()
     except HoldfastError as error:
         app.print_error(error)
         return EXIT_LOCAL
-    text = "The cluster is initialised." if initialized else "The cluster is not initialised: `holdfast operator init`."
-    if app.follows(Difference.OUTPUT):
-        app.show({"Initialized": initialized}, lambda: f"Vault is {'' if initialized else 'not '}initialized")
-    else:
-        app.show({"initialized": initialized}, lambda: text)
+    node.show_initialized(initialized=initialized)
     return 0 if initialized else EXIT_REMOTE

@@ -51,7 +51,7 @@ def diagnose(app: App, config: str | None, prefix: str, *, production: bool) -> 
 
 
 def _diagnose_cluster(app: App, prefix: str, *, production: bool) -> None:
-    with app.client() as client:
+    with app.grpc_client() as client:
         report = client.logical.read("sys/diagnostics", {"prefix": prefix}).data or {}
         text = _table(report["findings"])
         if production:

@@ -153,7 +153,7 @@ def _shape(app: App, config: str | None, arguments: Mapping[str, Any]) -> dict[s
 def _shape_from_cluster(app: App) -> dict[str, Any]:
     """Read the number of nodes, shares and the threshold from the configured cluster."""
     try:
-        with app.client() as client:
+        with app.grpc_client() as client:
             status = read_cluster_status(client)
             if not status.initialized:
                 return {}

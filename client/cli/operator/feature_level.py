@@ -60,7 +60,7 @@ def raise_(app: App, level: int | None) -> None:
     Example:
       holdfast operator feature-level raise
     """
-    with app.client() as client, _explaining_old_leader():
+    with app.grpc_client() as client, _explaining_old_leader():
         wanted = level or NEWEST_LEVEL
         if not app.shows_requests:
             with app.preparing(client) as reader, suppress(PermissionDenied):  # the leader checks the level too

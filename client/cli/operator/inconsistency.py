@@ -41,7 +41,7 @@ def list_(app: App, dr_operation_token: str) -> None:
     Example:
       holdfast operator inconsistency list
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         listing = client.logical.read(_PATH, operation_token_parameter(dr_operation_token, required=False)).data or {}
     app.show({"data": listing}, lambda: _format(listing))
 
@@ -79,7 +79,7 @@ def restore(app: App, report_id: str, snapshot: str, dr_operation_token: str, *,
     parameters = operation_token_parameter(dr_operation_token, required=False)
     app.confirm("The record returns to its state in the snapshot, without any later change.", yes=yes)
     if Path(snapshot).is_file():
-        with app.client() as client:
+        with app.grpc_client() as client:
             snapshot = client.snapshots.load(snapshot)
     result: Mapping[str, Any] = {"loading": True}
     while result.get("loading"):  # each request waits for the snapshot for some time

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.client.key_results import RootStatus
 
 if TYPE_CHECKING:
-    from holdfast.client.sync import Client
+    from holdfast.client.cli.requests.api_client import ApiClient
 
 _PATH = "sys/replication/dr/secondary/generate-operation-token"
 
@@ -16,7 +16,7 @@ _PATH = "sys/replication/dr/secondary/generate-operation-token"
 class OperationToken:
     """Generates a DR operation token through the same methods that `client.keys` has for a root token."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: ApiClient) -> None:
         self._logical = client.logical
 
     def root_status(self) -> RootStatus:

@@ -9,21 +9,21 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.raft import raft_dialect
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
-from holdfast.client.cli.operator.raft_autopilot import autopilot, why_unreached
+from holdfast.client.cli.operator.raft_autopilot import autopilot
 from holdfast.client.cli.operator.raft_join import become_node, how_to_join, joining_options
 from holdfast.client.cli.operator.raft_join_token import join_token
 from holdfast.client.cli.operator.raft_recover import recover
 from holdfast.client.cli.operator.snapshot import snapshot
-from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.cli.output.formats import pairs
 from holdfast.client.config import parse_address
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
-    from holdfast.client.operator_results import Peer, PeerList, ReplicaState
+    from holdfast.client.operator_results import ReplicaState
 
 
 CLUSTER_PORT = 8201
@@ -82,7 +82,7 @@ def join(
     unused = next((name for name, value in options.items() if value), None)
     if unused is not None:
         raise click.UsageError(f"-{unused.replace('_', '-')} requires -join-token.")
-    with app.client() as client:
+    with app.grpc_client() as client:
         index = client.raft.join(node_id, cluster_address=cluster_address, api_address=api_address, force=force)
     app.show(
         {"data": {"node_id": node_id, "index": index}},
@@ -93,7 +93,7 @@ def join(
 def _handle_vault_style_join(app: App, url: str) -> None:
     """Handle Vault's `join https://NODE`: succeed for a member, and otherwise raise LocalError with instructions."""
     address = parse_address(url)
-    with app.client() as client:
+    with app.grpc_client() as client:
         status = client.sys.seal_status()
         if not status.initialized:  # as in Vault, the request went to the new node, and the URL names a member
             raise LocalError(how_to_join(status.node_id, app.config().targets[0], address), field="node_id")
@@ -122,14 +122,7 @@ def list_peers(app: App) -> None:
       holdfast operator raft list-peers -format=json
       holdfast operator members
     """
-    if app.follows(Difference.OUTPUT):
-        from holdfast.client.cli.vault import node
-
-        (node.show_members if app.command == "operator members" else node.show_peers)(app)
-        return
-    with app.client() as client:
-        membership = client.raft.list_peers()
-    app.show(_value(membership), lambda: _text(membership))
+    raft_dialect(app).show_peers()
 
 
 @raft.command("remove-peer", context_settings=SETTINGS)
@@ -151,13 +144,7 @@ def remove_peer(app: App, node_id: str, *, force: bool) -> None:
     Example:
       holdfast operator raft remove-peer node-4
     """
-    if app.follows(Difference.REQUESTS):
-        app.write("sys/storage/raft/remove-peer", {"server_id": node_id} | ({"force": True} if force else {}))
-        click.echo("Peer removed successfully!")
-        return
-    with app.client() as client:
-        index = client.raft.remove_peer(node_id, force=force)
-    app.show({"data": {"node_id": node_id, "index": index}}, lambda: f"Removed {node_id} from the cluster.")
+    raft_dialect(app).remove_peer(node_id, force=force)
 
 
 raft.add_command(snapshot)
@@ -176,70 +163,9 @@ def replica(app: App) -> None:
     Example:
       holdfast operator raft replica -address=node-1.example.org:8200
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         state = client.raft.replica_state()
     app.show({"data": {**asdict(state), "differing": list(state.differing)}}, lambda: _replica_text(state))
-
-
-def _value(membership: PeerList) -> dict[str, object]:
-    servers = [
-        {
-            "node_id": peer.node_id,
-            "address": peer.cluster_address,
-            "api_address": peer.api_address,
-            "leader": peer.leader,
-            "voter": peer.voter,
-            "connected": peer.connected,
-            "eligible": peer.eligible,
-            "sealed": peer.sealed,
-            "impairments": list(peer.impairments),
-            "match_index": peer.match_index,
-            "last_contact_ms": peer.last_contact_ms,
-        }
-        for peer in membership.peers
-    ]
-    facts = {
-        "term": membership.term,
-        "commit_index": membership.commit_index,
-        "applied_index": membership.applied_index,
-    }
-    return {"data": {"config": {"index": membership.index, "servers": servers}, **facts}}
-
-
-_IMPAIRMENTS = {
-    "sealed": "it is sealed",
-    "restoring": "it waits for the snapshot of a restore",
-    "ineligible": "it is sealed or its clock is wrong",
-    "audit_failed": "its audit devices fail",
-    "disk_low": "its free disk space is below the reserve",
-    "clock_skewed": "its clock is wrong",
-    "disk_slow": "its disk is slow",
-}
-
-
-def _text(membership: PeerList) -> str:
-    headings = ["Node", "Cluster Address", "API Address", "State", "Voter", "Unsealed", "Behind", "Last Contact"]
-    unreached = [
-        why_unreached(peer.node_id, peer.cluster_address, peer.last_contact_ms / 1000)
-        for peer in membership.peers
-        if not (peer.leader or peer.connected or peer.match_index)
-    ]
-    impaired = [
-        f"{peer.node_id} should not lead: {'; '.join(_IMPAIRMENTS.get(name, name) for name in peer.impairments)}."
-        for peer in membership.peers
-        if peer.impairments and peer.impairments != ("sealed",) and (peer.leader or peer.connected)
-    ]
-    rows = [_row(peer, membership) for peer in membership.peers]
-    return "\n".join([table(headings, rows), *filter(None, unreached), *impaired])
-
-
-def _row(peer: Peer, membership: PeerList) -> list[object]:
-    state = "leader" if peer.leader else "follower" if peer.connected else "unreachable"
-    contact = "-" if peer.leader else f"{peer.last_contact_ms / 1000:.1f}s ago"
-    behind = max(0, membership.commit_index - peer.match_index)
-    is_unsealed = peer.eligible if peer.sealed is None else not peer.sealed
-    unsealed = is_unsealed if peer.leader or peer.connected else "unknown"
-    return [peer.node_id, peer.cluster_address, peer.api_address, state, peer.voter, unsealed, behind, contact]
 
 
 def _replica_text(state: ReplicaState) -> str:

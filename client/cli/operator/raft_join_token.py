@@ -73,7 +73,7 @@ def list_(app: App) -> None:
     Example:
       holdfast operator raft join-token list
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         names = (client.logical.list(_TOKENS).data or {}).get("keys", [])
         tokens = [client.logical.read(f"{_TOKENS}/{name}").data or {} for name in names]
     rows = [[t["id"][:16], t["node_id"] or "any", t["expire_time"], t["used_by"] or "unused"] for t in tokens]
@@ -90,7 +90,7 @@ def revoke(app: App, token_id: str) -> None:
     Example:
       holdfast operator raft join-token revoke 9f86d081884c7d65
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         names = (client.logical.list(_TOKENS).data or {}).get("keys", [])
         (name,) = [name for name in names if name.startswith(token_id)][:1] or [token_id]
         client.logical.delete(f"{_TOKENS}/{name}")

@@ -252,7 +252,7 @@ def promote(
     parameters |= {} if drill else {"async": True}
     path = "secondary/promote-drill" if drill else "secondary/promote"
     parameters |= _operation(dr_operation_token, performance)
-    with app.client() as client:
+    with app.grpc_client() as client:
         state = change(client, path, parameters, base=_base(performance))
         _show(app, state if no_wait else finish_promotion(client, state, base=_base(performance)))
 
@@ -347,7 +347,7 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
       holdfast operator replication disable -dr-operation-token=hfo.…
     """
     app.confirm("This cluster will stop replicating.", yes=yes)
-    with app.client() as client:
+    with app.grpc_client() as client:
         both = client.logical.read(f"{_BASE}/status").data or {}
         kind = next((kind for kind, state in both.items() if state["mode"] == "secondary"), "")
         if kind == "performance" and dr_operation_token and not both[kind].get("copied", both[kind]["whole"]):
@@ -399,13 +399,13 @@ def _base(performance: bool) -> str:  # noqa: FBT001
 
 
 def _change(app: App, path: str, data: Mapping[str, Any] | None = None, *, performance: bool = False) -> None:
-    with app.client() as client:
+    with app.grpc_client() as client:
         _show(app, change(client, path, data or {}, base=_base(performance)))
 
 
 def _follow(app: App, path: str, data: Mapping[str, Any], *, performance: bool, wait: bool) -> None:
     """Give this cluster a primary. An empty token only detaches it, so nothing is copied."""
-    with app.client() as client:
+    with app.grpc_client() as client:
         state = change(client, path, data, base=_base(performance))
         if not data["token"]:
             app.caution("the token was empty, so this secondary now has no primary and receives no data.")

@@ -95,7 +95,7 @@ def repair(
         raise click.UsageError("-dismiss and -keep-restored repair nothing: run them separately")
     if not (dry_run or yes or app.interactive):
         raise click.UsageError("there is no terminal to confirm at: review the list with -dry-run, then pass -yes")
-    with app.client() as client:
+    with app.grpc_client() as client:
         report = _read_report(client, prefix, needs_differences=bool(options or keep_restored))
         if "uncompared" in report.obsolete:
             app.caution("The restore could not read all of the replaced state, so it may not list every later key.")

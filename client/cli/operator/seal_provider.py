@@ -70,7 +70,7 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
       holdfast operator seal-provider add -type=pkcs11 -name=hsm -priority=2 token=holdfast key=seal
     """
     values = _parameters(parameters)
-    with app.client() as client:
+    with app.grpc_client() as client:
         provider = client.seal_providers.add(name, type=kind, priority=priority, parameters=values)
     if provider.development:
         app.warn(_FOR_DEVELOPMENT)
@@ -91,7 +91,7 @@ def remove(app: App, name: str) -> None:
     Example:
       holdfast operator seal-provider remove kms
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         client.seal_providers.remove(name)
     app.print_message(f"{name} was removed. If a file declares it, `seal-provider apply` adds it again.")
 
@@ -110,7 +110,7 @@ def apply(app: App, name: str) -> None:
     Example:
       holdfast operator seal-provider apply kms
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         client.logical.write(f"sys/seal-provider/{name}/apply", {})
     app.print_message(f"{name} has a new wrap. Keep any old key enabled while `holdfast status` says so.")
 
@@ -127,7 +127,7 @@ def finish(app: App, name: str) -> None:
     Example:
       holdfast operator seal-provider finish kms
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         client.logical.write(f"sys/seal-provider/{name}/finish", {})
     app.print_message(f"{name} has only its newest wrap.")
 
@@ -142,7 +142,7 @@ def list_(app: App) -> None:
       holdfast operator seal-provider list
       holdfast operator seal-provider list -format=json
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         listing = client.seal_providers.list()
     app.show(_list_facts(listing), lambda: _list_text(listing))
 
@@ -159,7 +159,7 @@ def test(app: App, name: str) -> None:
     Example:
       holdfast operator seal-provider test kms -address=10.0.0.2:8200
     """
-    with app.client() as client:
+    with app.grpc_client() as client:
         tested = client.seal_providers.test(name)
     facts = {"node_id": tested.node_id, **health_facts(tested.provider)}
     app.show(facts, lambda: pairs({"Node": tested.node_id, **_health_row(tested.provider)}))

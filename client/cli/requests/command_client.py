@@ -13,7 +13,8 @@ from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.output.errors import RequestDenied, is_denied_by_policies
 from holdfast.client.cli.output.responses import RequestShown, ResponseWrapped
-from holdfast.client.cli.requests.api_requests import ApiRequest, request_of
+from holdfast.client.cli.requests.api_requests import ApiRequest
+from holdfast.client.cli.requests.translation import call_of, request_of
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
@@ -85,14 +86,14 @@ class CommandClient(QuietClient):
     def _execute(self, call: Call[T]) -> T:
         if self._output is None and self._config.wrap_ttl_s and "KvService" in call.method:
             # Only LogicalService responses can be wrapped. An empty response has nothing to wrap.
-            self._execute(request_of(call).as_call())
+            self._execute(call_of(request_of(call)))
             return cast("T", None)
         try:
             response: Any = super()._execute(call)
         except FailedPrecondition as error:
             if error.details.get("ask") != "by path":
                 raise
-            response = super()._execute(request_of(call).as_call())  # the request needs approval
+            response = super()._execute(call_of(request_of(call)))  # the request needs approval
         if isinstance(response, LogicalResponse):
             if not request_of(call).path.startswith("sys/internal/"):  # the CLI's own lookups
                 for warning in response.warnings:

@@ -140,7 +140,7 @@ class VaultClient:
     def logged_in(self, login: LogicalResponse, code: Code) -> LogicalResponse:
         """Validate the MFA that a login requires."""
         from holdfast.client.calls import auth
-        from holdfast.client.cli.requests.api_requests import request_of
+        from holdfast.client.cli.requests.translation import request_of
 
         keys = {}
         for method, call in auth.enrolments(login, code).items():

@@ -1,15 +1,17 @@
-"""The requests and the output of Vault's `operator init`, `rekey` and `generate-root`."""
+"""The requests and the output of Vault's `operator rekey`, `generate-root`, `rotate` and `key-status`."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.operator.keys import read_key_files
+from holdfast.client.cli.dialects import Dialect
+from holdfast.client.cli.input.key_files import read_key_files
 from holdfast.client.cli.vault.client import Request
-from holdfast.client.cli.vault.node import read_seal_status, send
+from holdfast.client.cli.vault.node import send
 from holdfast.client.cli.vault.output import Rows, key_values, show
 from holdfast.client.local_errors import LocalError
 
@@ -42,71 +44,85 @@ _REKEY_FIELDS: Mapping[str, object] = {
 }
 
 
+class VaultKeys(Dialect):
+    """Implements `KeysDialect`."""
+
+    def rekey(self, share: str | None, flags: Mapping[str, Any]) -> None:
+        """Run a step of the rekey. New keys are verified only on request (`Difference.REKEY`)."""
+        if flags["age_recipients"] or flags["recover_from"] or flags["rotate_root_key"]:
+            raise LocalError("-age-recipients, -recover-from and -rotate-root-key need `holdfast operator rekey`.")
+        is_verifying = bool(flags["verify"]) and not flags["init"]
+        status = Request("read", "sys/rekey/verify" if is_verifying else "sys/rekey/init")
+        if flags["init"]:
+            _show_rekey(self.app, send(self.app, Request("write", "sys/rekey/init", _rekey_parameters(flags))))
+        elif flags["status"]:
+            _show_rekey(self.app, send(self.app, status))
+        elif flags["cancel"]:
+            send(self.app, Request("delete", status.path, body={"nonce": flags["nonce"]}))
+            click.echo(f"Success! Canceled {'rekey verification' if is_verifying else 'rekeying'} (if it was started)")
+        else:
+            current = send(self.app, status)
+            if not current["started"]:
+                raise LocalError("no rekey is in progress. Start one with `holdfast operator rekey -init`.")
+            nonce = flags["nonce"] or current["nonce"]
+            path = "sys/rekey/verify" if is_verifying else "sys/rekey/update"
+            step = send(self.app, Request("write", path, {"key": self.app.key_share(share, nonce), "nonce": nonce}))
+            if not step.get("complete"):
+                _show_rekey(self.app, step)
+            elif is_verifying:
+                click.echo("Rekey verification successful. The new keys are now active.")
+            else:
+                _show_new_keys(self.app, step)
+
+    def generate_root(self, share: str | None, flags: Mapping[str, Any]) -> None:
+        """Run the step of `operator generate-root` that the flags select, other than `-decode` and `-generate-otp`."""
+        base = "sys/replication/dr/secondary/generate-operation-token" if flags["dr_token"] else "sys/generate-root"
+        if flags["cancel"]:
+            send(self.app, Request("delete", f"{base}/attempt"))
+            click.echo("Success! Root token generation canceled (if it was started)")
+            return
+        if flags["init"]:
+            parameters = {"otp": flags["otp"], "pgp_key": "".join(read_key_files(flags["pgp_key"]))}
+            _show_root(self.app, send(self.app, Request("write", f"{base}/attempt", parameters)))
+            return
+        status = send(self.app, Request("read", f"{base}/attempt"))
+        if not flags["status"]:
+            if not status["started"]:
+                raise LocalError("no root token generation is in progress. Start one with -init.")
+            nonce = flags["nonce"] or status["nonce"]
+            status = send(
+                self.app, Request("write", f"{base}/update", {"key": self.app.key_share(share, nonce), "nonce": nonce})
+            )
+        _show_root(self.app, status)
+
+    def read_otp_length(self) -> int:
+        """Return the length of the one-time password for a root token."""
+        return int(self.app.read("sys/generate-root/attempt")["otp_length"])
+
+    def rotate(self) -> None:
+        """Rotate the encryption key, and print its status."""
+        self.app.write("sys/rotate")
+        _show_key_status(self.app, "Success! Rotated key\n\n")
+
+    def show_key_status(self) -> None:
+        """Print the status of the encryption key."""
+        _show_key_status(self.app)
+
+
+def _show_key_status(app: App, heading: str = "") -> None:
+    """Print the status of the encryption key. `heading` precedes the table."""
+    status = app.read("sys/key-status")
+    installed = datetime.fromisoformat(status["install_time"]) if status.get("install_time") else None
+    rows: Rows = [
+        ("Key Term", status["term"]),
+        ("Install Time", installed.strftime("%d %b %y %H:%M UTC") if installed else ""),
+        ("Encryption Count", status["encryptions"]),
+    ]
+    show(app, status, lambda: heading + _without_heading(rows))
+
+
 def _without_heading(rows: Rows) -> str:
     return key_values(rows).split("\n", 2)[2]
-
-
-def initialize(
-    app: App, shares: int, threshold: int, key_files: str, token_key_file: str, *, is_recovery: bool
-) -> None:
-    """Initialize the cluster, and print the keys and the root token. With auto-unseal, they are recovery keys."""
-    is_recovery = is_recovery or not (key_files or app.shows_requests or read_seal_status(app)["type"] == "shamir")
-    parameters = {
-        "recovery_shares" if is_recovery else "secret_shares": shares,
-        "recovery_threshold" if is_recovery else "secret_threshold": threshold,
-        "recovery_pgp_keys" if is_recovery else "pgp_keys": read_key_files(key_files),
-        "root_token_pgp_key": "".join(read_key_files(token_key_file)),
-    }
-    created = send(app, Request("write", "sys/init", parameters))
-    unseal_keys = created.get("keys_base64") or []
-    recovery_keys = created.get("recovery_keys_base64") or []
-    value = {
-        "unseal_keys_b64": unseal_keys,
-        "unseal_keys_hex": created.get("keys") or [],
-        "unseal_shares": len(unseal_keys) or 1,
-        "unseal_threshold": 1 if recovery_keys else threshold,
-        "recovery_keys_b64": recovery_keys,
-        "recovery_keys_hex": created.get("recovery_keys") or [],
-        "recovery_keys_shares": len(recovery_keys),
-        "recovery_keys_threshold": threshold if recovery_keys else 0,
-        "root_token": created["root_token"],
-    }
-    kind = "Recovery" if recovery_keys else "Unseal"
-    lines = [f"{kind} Key {number}: {key}" for number, key in enumerate(recovery_keys or unseal_keys, 1)]
-    lines += ["", f"Initial Root Token: {created['root_token']}", ""]
-    lines.append(
-        f"Vault initialized with {len(recovery_keys or unseal_keys)} key shares and a key threshold of {threshold}."
-        "\nThis is the only copy. Without these keys, the data cannot be decrypted."
-    )
-    show(app, value, lambda: "\n".join(lines))
-
-
-def rekey(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
-    """Run the step of `operator rekey` that the flags select."""
-    if flags["age_recipients"] or flags["recover_from"] or flags["rotate_root_key"]:
-        raise LocalError("-age-recipients, -recover-from and -rotate-root-key need `holdfast operator rekey`.")
-    is_verifying = bool(flags["verify"]) and not flags["init"]
-    status = Request("read", "sys/rekey/verify" if is_verifying else "sys/rekey/init")
-    if flags["init"]:
-        _show_rekey(app, send(app, Request("write", "sys/rekey/init", _rekey_parameters(flags))))
-    elif flags["status"]:
-        _show_rekey(app, send(app, status))
-    elif flags["cancel"]:
-        send(app, Request("delete", status.path, body={"nonce": flags["nonce"]}))
-        click.echo(f"Success! Canceled {'rekey verification' if is_verifying else 'rekeying'} (if it was started)")
-    else:
-        current = send(app, status)
-        if not current["started"]:
-            raise LocalError("no rekey is in progress. Start one with `holdfast operator rekey -init`.")
-        nonce = flags["nonce"] or current["nonce"]
-        path = "sys/rekey/verify" if is_verifying else "sys/rekey/update"
-        step = send(app, Request("write", path, {"key": app.key_share(share, nonce), "nonce": nonce}))
-        if not step.get("complete"):
-            _show_rekey(app, step)
-        elif is_verifying:
-            click.echo("Rekey verification successful. The new keys are now active.")
-        else:
-            _show_new_keys(app, step)
 
 
 def _rekey_parameters(flags: Mapping[str, Any]) -> dict[str, Any]:
@@ -158,26 +174,6 @@ def _show_new_keys(app: App, step: Mapping[str, Any]) -> None:
     elif step.get("in_force") == "unknown":
         app.caution("it is unknown whether the new keys are active. Keep the old keys and the new ones.")
     show(app, facts, lambda: "\n".join(lines))
-
-
-def generate_root(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
-    """Run the step of `operator generate-root` that the flags select, other than `-decode` and `-generate-otp`."""
-    base = "sys/replication/dr/secondary/generate-operation-token" if flags["dr_token"] else "sys/generate-root"
-    if flags["cancel"]:
-        send(app, Request("delete", f"{base}/attempt"))
-        click.echo("Success! Root token generation canceled (if it was started)")
-        return
-    if flags["init"]:
-        parameters = {"otp": flags["otp"], "pgp_key": "".join(read_key_files(flags["pgp_key"]))}
-        _show_root(app, send(app, Request("write", f"{base}/attempt", parameters)))
-        return
-    status = send(app, Request("read", f"{base}/attempt"))
-    if not flags["status"]:
-        if not status["started"]:
-            raise LocalError("no root token generation is in progress. Start one with -init.")
-        nonce = flags["nonce"] or status["nonce"]
-        status = send(app, Request("write", f"{base}/update", {"key": app.key_share(share, nonce), "nonce": nonce}))
-    _show_root(app, status)
 
 
 def _show_root(app: App, status: Mapping[str, Any]) -> None:

@@ -1,15 +1,29 @@
-"""The requests and the output of Vault's `kv` commands for versioned secrets."""
+"""The requests and the output of Vault's `kv` commands."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.kv.writes import show_rewrite_policy
-from holdfast.client.cli.output.errors import NoValue
+from holdfast.client.cli.dialects import Dialect
+from holdfast.client.cli.kv import requests
+from holdfast.client.cli.kv.paths import (
+    explaining_api_path,
+    look_up_mount,
+    mount_and_path,
+    name_in_mount,
+    require_versioning,
+)
+from holdfast.client.cli.kv.requests import SecretLocation
+from holdfast.client.cli.output.errors import NoValue, reading
 from holdfast.client.cli.output.formats import Format
+from holdfast.client.cli.output.responses import RequestShown
+from holdfast.client.cli.vault.connection import create_client
 from holdfast.client.cli.vault.output import (
     data_rows,
     key_values,
@@ -24,134 +38,190 @@ from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.cli.app import App
-    from holdfast.client.cli.kv.paths import SecretLocation
-    from holdfast.client.results import LogicalResponse
-    from holdfast.client.sync import Client
+    from holdfast.client.cli.dialects.kv import Options
+    from holdfast.client.cli.requests.api_requests import ApiRequest
+    from holdfast.client.cli.vault.client import VaultClient
 
 
-def get(app: App, client: Client, location: SecretLocation, version: int, field: str) -> None:
-    """Read and print a secret of either KV version."""
-    path = location.api_path("data")
-    response = client.logical.read(path, {"version": version} if version else None)
-    fields = response.data or {}
-    data = fields.get("data") if location.versioned else response.data
-    if field and data is None:
-        raise NoValue("this version is deleted or destroyed.", path=path, phrase="No data found at")
-    if field and location.versioned:
-        show_field(app, {"data": data, **(data or {})}, field)
-    elif field or app.format is not Format.TABLE:
-        show_secret(app, response, field)
-    else:
-        show_warnings(response)
-        parts = [_path_section(path), _section("Metadata", fields["metadata"])] if location.versioned else []
-        click.echo("\n\n".join([*parts, _section("Data", data) if data else ""]).removesuffix("\n"))
+class VaultKv(Dialect):
+    """Implements `KvDialect`."""
 
+    def __init__(self, app: App, mount: str, path: str) -> None:
+        super().__init__(app)
+        self._mount = mount
+        self._path = re.sub("/+", "/", path)
 
-def read_data(client: Client, location: SecretLocation, version: int) -> Mapping[str, Any]:
-    """Return the data of a secret of either KV version. Raises NotFound."""
-    fields = client.logical.read(location.api_path("data"), {"version": version} if version else None).data or {}
-    if (data := fields.get("data") if location.versioned else fields) is None:
-        raise NotFound("this version is deleted or destroyed.")
-    return dict(data)
+    @cached_property
+    def _client(self) -> VaultClient:
+        return self.app.vault_client()
 
+    @cached_property
+    def _reader(self) -> VaultClient:
+        """The client for the reads before the main request. They are never printed instead, nor wrapped."""
+        if not self.app.replaces_responses:
+            return self._client
+        return create_client(self.app, self.app.config(wrap_ttl_s=0), shows_requests=False)
 
-def put(
-    app: App, client: Client, location: SecretLocation, fields: Mapping[str, Any], cas: int | None, field: str
-) -> None:
-    """Write a secret of either KV version."""
-    body = {"data": fields, "options": {} if cas is None else {"cas": cas}} if location.versioned else fields
-    _show_written(app, location, client.logical.write(location.api_path("data"), body), field)
+    def put(self, data: Mapping[str, Any], options: Options, field: str) -> None:
+        """Write a secret of either KV version."""
+        with self._locating(versioned=bool(options)) as location:
+            self._write_version(requests.put(location, data, options), field)
 
+    def patch(self, changes: Mapping[str, Any], options: Options, method: str | None, field: str) -> None:
+        """Patch the secret. Vault's command treats -cas=0 like no flag."""
+        options = {name: value for name, value in options.items() if (name, value) != ("cas", 0)}
+        with self._locating(versioned=True) as location:
+            if method != "rw":
+                try:
+                    self._write_version(requests.patch(location, changes, options), field)
+                except PermissionDenied:
+                    if method == "patch":
+                        raise
+                else:
+                    return
+            self._rewrite(location, changes, options, field)
 
-def patch(
-    app: App,
-    client: Client,
-    location: SecretLocation,
-    changes: Mapping[str, Any],
-    *,
-    cas: int | None,
-    method: str | None,
-    field: str,
-) -> None:
-    """Patch a secret. `method` is "patch", "rw", or None to try both in that order."""
-    path = location.api_path("data")
-    if method != "rw":
-        try:
-            response = client.logical.patch(path, {"data": changes, "options": {"cas": cas} if cas else {}})
-        except PermissionDenied:
-            if method == "patch":
-                raise
+    def get(self, version: int, field: str) -> None:
+        """Print a secret of either KV version."""
+        with self._locating(versioned=bool(version)) as location, reading(location.api_path("data")):
+            request = requests.get(location, version)
+            response = request.send(self._client)
+            fields = response.data or {}
+            data = fields.get("data") if location.versioned else response.data
+            if field and data is None:
+                raise NoValue("this version is deleted or destroyed.", path=request.path, phrase="No data found at")
+        if field and location.versioned:
+            show_field(self.app, {"data": data, **(data or {})}, field)
+        elif field or self.app.format is not Format.TABLE:
+            show_secret(self.app, response, field)
         else:
-            _show_written(app, location, response, field)
+            show_warnings(response)
+            parts = (
+                [_path_section(request.path), _section("Metadata", fields["metadata"])] if location.versioned else []
+            )
+            click.echo("\n\n".join([*parts, _section("Data", data) if data else ""]).removesuffix("\n"))
+
+    def read_data(self, version: int) -> Mapping[str, Any]:
+        """Return the data of a secret of either KV version."""
+        with self._locating(versioned=bool(version)) as location, reading(location.api_path("data")):
+            fields = requests.get(location, version).send(self._client).data or {}
+            if (data := fields.get("data") if location.versioned else fields) is None:
+                raise NotFound("this version is deleted or destroyed.")
+        return dict(data)
+
+    def list_keys(self, options: Options) -> None:
+        """Print the keys under a path of either KV version."""
+        with self._locating(whole_mount=True) as location:
+            request = requests.list_keys(location, {name: value for name, value in options.items() if value})
+            show_keys(self.app, lambda: request.send(self._client), request.path)
+
+    def delete(self, versions: list[int]) -> None:
+        """Delete a secret of either KV version, or some of its versions."""
+        with self._locating(versioned=bool(versions)) as location:
+            response = requests.delete(location, versions).send(self._client)
+        show_secret(self.app, response, done=f"Success! Data deleted (if it existed) at: {location.api_path('data')}")
+
+    def undelete(self, versions: list[int]) -> None:
+        """Restore soft-deleted versions."""
+        with self._locating(versioned=True) as location:
+            self._write(requests.undelete(location, versions))
+
+    def destroy(self, versions: list[int]) -> None:
+        """Permanently destroy versions."""
+        with self._locating(versioned=True) as location:
+            self._write(requests.destroy(location, versions))
+
+    def rollback(self, version: int, field: str) -> None:  # noqa: ARG002
+        """Write an earlier version again. Vault's command has no -field here."""
+        with self._locating(versioned=True) as location, reading(location.api_path("data")):
+            if self.app.shows_policy:
+                raise RequestShown(
+                    requests.rewrite_policy(location, requests.get_metadata(location), requests.get(location))
+                )
+            current = (requests.get(location).send(self._reader).data or {})["metadata"]["version"]
+            earlier = (requests.get(location, version).send(self._reader).data or {}).get("data")
+            if earlier is None:
+                raise FailedPrecondition(f"cannot roll back: version {version} is deleted or destroyed.")
+            show_secret(self.app, requests.put(location, earlier, {"cas": current}).send(self._client))
+
+    def get_metadata(self, field: str) -> None:
+        """Print the metadata."""
+        with self._locating(versioned=True) as location, reading(location.api_path("metadata")):
+            request = requests.get_metadata(location)
+            response = request.send(self._client)
+        if field or self.app.format is not Format.TABLE:
+            show_secret(self.app, response, field)
             return
-    if app.shows_policy:
-        show_rewrite_policy(location, "data")
-    with app.preparing(client) as reading:
-        current = reading.logical.read(path).data or {}
-    if current.get("data") is None:
-        raise NoValue("cannot patch the secret: its current version is deleted.", path=path, phrase="No data found at")
-    kept = {key: value for key, value in current["data"].items() if key not in changes}
-    merged = kept | {key: value for key, value in changes.items() if value is not None}
-    put(app, client, location, merged, cas or current["metadata"]["version"], field)
+        general = dict(response.data or {})
+        versions = general.pop("versions", {})
+        parts = [_path_section(request.path, "Metadata Path"), _section("Metadata", general)]
+        for number in sorted(versions, key=int):
+            version = sort_fields(versions[number])
+            authors = {name: json_codec.dumps(value) for name, value in version.items() if isinstance(value, dict)}
+            parts.append(_section(f"Version {number}", version | authors))
+        click.echo("\n\n".join(parts))
 
+    def put_metadata(self, settings: Options) -> None:
+        """Set the metadata."""
+        with self._locating(versioned=True) as location:
+            self._write(requests.put_metadata(location, settings))
 
-def rollback(app: App, client: Client, reading: Client, location: SecretLocation, version: int) -> None:
-    """Write an earlier version of a secret again."""
-    path = location.api_path("data")
-    current = (reading.logical.read(path).data or {})["metadata"]["version"]
-    earlier = (reading.logical.read(path, {"version": version}).data or {}).get("data")
-    if earlier is None:
-        raise FailedPrecondition(f"cannot roll back: version {version} is deleted or destroyed.")
-    show_secret(app, client.logical.write(path, {"data": earlier, "options": {"cas": current}}))
+    def patch_metadata(self, changes: Options) -> None:
+        """Patch the metadata, even without a change (`Difference.NOTHING_TO_DO`)."""
+        with self._locating(versioned=True) as location:
+            request = requests.patch_metadata(location, changes)
+            request.send(self._client)
+        if self.app.format is Format.TABLE:
+            click.echo(f"Success! Data written to: {request.path}")
 
+    def delete_metadata(self) -> None:
+        """Permanently delete the secret and all its versions."""
+        with self._locating(versioned=True) as location:
+            request = requests.delete_metadata(location)
+            request.send(self._client)
+        click.echo(f"Success! Data deleted (if it existed) at: {request.path}")
 
-def list_(app: App, client: Client, location: SecretLocation, **options: bool) -> None:
-    """List the keys under a path of either KV version."""
-    path = location.api_path("metadata")
-    parameters = {name: True for name, is_set in options.items() if is_set}
-    show_keys(app, lambda: client.logical.list(path, parameters), path)
+    @contextmanager
+    def _locating(self, *, versioned: bool = False, whole_mount: bool = False) -> Iterator[SecretLocation]:
+        """Yield the location. Nothing is sent on a guess: a version 1 mount would store a request for version 2."""
+        location = SecretLocation(*mount_and_path(self._mount, self._path, whole_mount=whole_mount))
+        if (described := look_up_mount(self.app, self._reader, self._mount, location)) is not None:
+            mount_path = str(described["path"]).strip("/")
+            if self._mount.strip("/"):
+                name = location.name  # Vault's command drops a folder in -mount
+            else:
+                name = name_in_mount(mount_path, location, whole_mount=whole_mount)
+            version = (described.get("options") or {}).get("version")
+            location = SecretLocation(mount_path, name, versioned=described["type"] == "kv" and version == "2")
+        if versioned:
+            require_versioning(location)
+        with explaining_api_path(location):
+            yield location
 
+    def _rewrite(self, location: SecretLocation, changes: Mapping[str, Any], options: Options, field: str) -> None:
+        """Patch with a read and a check-and-set write."""
+        read = requests.get(location)
+        if self.app.shows_policy:
+            raise RequestShown(requests.rewrite_policy(location, read))
+        current = read.send(self._reader).data or {}
+        if current.get("data") is None:
+            raise NoValue(
+                "cannot patch the secret: its current version is deleted.", path=read.path, phrase="No data found at"
+            )
+        kept = {key: value for key, value in current["data"].items() if key not in changes}
+        merged = kept | {key: value for key, value in changes.items() if value is not None}
+        self._write_version(requests.put(location, merged, {"cas": current["metadata"]["version"], **options}), field)
 
-def delete(app: App, client: Client, location: SecretLocation, versions: list[int]) -> None:
-    """Delete a secret of either KV version, or some of its versions."""
-    path = location.api_path("data")
-    if versions:
-        response = client.logical.write(location.api_path("delete"), {"versions": versions})
-    else:
-        response = client.logical.delete(path)
-    show_secret(app, response, done=f"Success! Data deleted (if it existed) at: {path}")
+    def _write(self, request: ApiRequest) -> None:
+        show_secret(self.app, request.send(self._client), done=f"Success! Data written to: {request.path}")
 
-
-def write(app: App, client: Client, location: SecretLocation, route: str, data: Mapping[str, Any]) -> None:
-    """Write to a route of a secret that returns nothing, such as `undelete`."""
-    path = location.api_path(route)
-    show_secret(app, client.logical.write(path, data), done=f"Success! Data written to: {path}")
-
-
-def get_metadata(app: App, client: Client, location: SecretLocation, field: str) -> None:
-    """Read and print a secret's metadata."""
-    path = location.api_path("metadata")
-    response = client.logical.read(path)
-    if field or app.format is not Format.TABLE:
-        show_secret(app, response, field)
-        return
-    general = dict(response.data or {})
-    versions = general.pop("versions", {})
-    parts = [_path_section(path, "Metadata Path"), _section("Metadata", general)]
-    for number in sorted(versions, key=int):
-        version = sort_fields(versions[number])
-        authors = {name: json_codec.dumps(value) for name, value in version.items() if isinstance(value, dict)}
-        parts.append(_section(f"Version {number}", version | authors))
-    click.echo("\n\n".join(parts))
-
-
-def _show_written(app: App, location: SecretLocation, response: LogicalResponse, field: str) -> None:
-    path = location.api_path("data")
-    if field or app.format is not Format.TABLE or not response.data:
-        show_secret(app, response, field, done=f"Success! Data written to: {path}")
-        return
-    show_warnings(response)
-    click.echo(f"{_path_section(path)}\n\n{_section('Metadata', response.data)}")
+    def _write_version(self, request: ApiRequest, field: str) -> None:
+        response = request.send(self._client)
+        if field or self.app.format is not Format.TABLE or not response.data:
+            show_secret(self.app, response, field, done=f"Success! Data written to: {request.path}")
+            return
+        show_warnings(response)
+        click.echo(f"{_path_section(request.path)}\n\n{_section('Metadata', response.data)}")
 
 
 def _path_section(path: str, title: str = "Secret Path") -> str:

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.app import App
 from holdfast.client.cli.kv.folders.report import Result, attempting
-from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
+from holdfast.client.cli.kv.paths import locate, short_path_hint
+from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.cli.output.progress import ProgressLine
 from holdfast.client.cli.requests.command_client import QuietClient
 from holdfast.client.local_errors import LocalError

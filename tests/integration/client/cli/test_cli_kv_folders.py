@@ -612,7 +612,7 @@ def test_binary_errors_write_nothing(kv: Mount) -> None:
     kv("put -binary=- M/app/top", stdin="text\r\n")
     assert "-force" in kv("get -binary=large M/app/top", 1)
     kv("delete M/app/top")
-    assert "deleted or destroyed" in kv("get -binary=out M/app/top", 2)
+    assert "is deleted; restore it with" in kv("get -binary=out M/app/top", 2)
     assert not Path("out").exists()
 
 

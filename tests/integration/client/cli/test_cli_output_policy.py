@@ -16,7 +16,7 @@ from support.processes.running import Running, read_files, running_cluster
 from holdfast.client import Client
 from holdfast.client.cli.groups import Group
 from holdfast.client.cli.main import cli
-from holdfast.client.cli.requests.api_requests import request_of
+from holdfast.client.cli.requests.translation import request_of
 
 POLICY = 'path "secret/data/web/*" { capabilities = ["read"] }'
 FILE = re.compile(

@@ -39,7 +39,7 @@ def test_init_status_works_while_the_first_node_is_down(app: App) -> None:
 
 
 def test_status_is_from_a_sealed_node_only_if_none_is_unsealed(app: App, nodes: list[FakeNode]) -> None:
-    with app.client(max_retries=0, attempt_timeout_s=60) as client:
+    with app.grpc_client(max_retries=0, attempt_timeout_s=60) as client:
         nodes[1].sealed = True
         assert not read_cluster_status(client).sealed
         nodes[2].sealed = True
@@ -49,7 +49,7 @@ def test_status_is_from_a_sealed_node_only_if_none_is_unsealed(app: App, nodes: 
 def test_status_fails_if_no_node_responds(app: App, nodes: list[FakeNode]) -> None:
     for node in nodes[1:]:
         node.stop()
-    with app.client(max_retries=0) as client, pytest.raises(errors.Unavailable):
+    with app.grpc_client(max_retries=0) as client, pytest.raises(errors.Unavailable):
         read_cluster_status(client)
 
 

@@ -24,8 +24,8 @@ from holdfast.client import LocalError
 from holdfast.client.cli.app import App
 from holdfast.client.cli.commands.server import run_node
 from holdfast.client.cli.main import cli, run
+from holdfast.client.cli.native.raft_output import peers_text
 from holdfast.client.cli.operator import diagnose as operator_diagnose
-from holdfast.client.cli.operator.raft import _text
 from holdfast.client.cli.output.errors import next_step
 from holdfast.client.config import TOKEN_FILE_NAME
 from holdfast.client.operator_results import Peer, PeerList
@@ -469,15 +469,15 @@ def test_members_are_listed_added_and_removed(command: Holdfast) -> None:
 def test_unreachable_member_is_named_with_hint() -> None:
     silent = Peer("node-4", "10.0.0.4:8201", "10.0.0.4:8200", last_contact_ms=35_000)
     known = PeerList((silent,), index=9, term=2, commit_index=40, applied_index=40)
-    assert "node-4 has never responded to this leader in 35s. Check that it is running" in _text(known)
+    assert "node-4 has never responded to this leader in 35s. Check that it is running" in peers_text(known)
     for fine in ({"last_contact_ms": 900}, {"connected": True}, {"match_index": 7}, {"leader": True}):
-        assert "never responded" not in _text(replace(known, peers=(replace(silent, **fine),)))
+        assert "never responded" not in peers_text(replace(known, peers=(replace(silent, **fine),)))
 
 
 def test_impaired_member_is_shown_as_unsealed_with_its_reasons() -> None:
     impairments = ("audit_failed", "clock_skewed")
     peer = Peer("node-2", "b:8201", "b:8200", voter=True, connected=True, sealed=False, impairments=impairments)
-    *_, row, note = _text(PeerList((peer,), index=9, term=2, commit_index=40, applied_index=40)).splitlines()
+    *_, row, note = peers_text(PeerList((peer,), index=9, term=2, commit_index=40, applied_index=40)).splitlines()
     assert row.split()[5] == "true"
     assert note == "node-2 should not lead: its audit devices fail; its clock is wrong."
 

@@ -10,7 +10,7 @@ from holdfast.client.cli import main
 from holdfast.client.cli.app import App
 from holdfast.client.cli.commands import run
 from holdfast.client.cli.commands.run import EnvBinding
-from holdfast.client.cli.kv.paths import SecretLocation
+from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
 

@@ -255,7 +255,7 @@ def test_request_imports_neither_grpc_nor_protobuf(server: Any, tmp_path: Path) 
 def test_code_follows_exactly_the_declared_differences() -> None:
     source = "".join(file.read_text() for file in (ROOT / "client/cli").rglob("*.py"))
     removed = {difference.name for difference in Difference if difference.value.scope is not Scope.NOWHERE}
-    assert set(re.findall(r"follows\(Difference\.(\w+)\)", source)) == removed
+    assert set(re.findall(r"(?:follows\(|`)Difference\.(\w+)", source)) == removed  # a dialect names its rows
 
 
 def test_vaults_commands_exist() -> None:

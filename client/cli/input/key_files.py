@@ -1,0 +1,24 @@
+"""Reads the PGP public keys that flags name."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from holdfast.client.local_errors import LocalError
+from holdfast.common.openpgp import decode_key_file
+
+_PGP_FILE_BYTES_MAX = 64 * 1024
+
+
+def read_key_files(names: str) -> list[str]:
+    """Read comma-separated key files. ASCII files are returned as they are, and binary files as base64."""
+    keys = []
+    for name in (part.strip() for part in names.split(",") if part.strip()):
+        try:
+            raw = Path(name.removeprefix("@")).read_bytes()
+        except OSError as error:
+            raise LocalError(f"cannot read {name}: {error.strerror}.", field="-pgp-keys") from None
+        if len(raw) > _PGP_FILE_BYTES_MAX:
+            raise LocalError(f"{name} is too large for a public key.", field="-pgp-keys")
+        keys.append(decode_key_file(raw))
+    return keys

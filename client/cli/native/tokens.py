@@ -1,0 +1,76 @@
+"""The `token` and `lease` commands of `holdfast`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from holdfast.client.cli.commands.logical import show_response
+from holdfast.client.cli.dialects import Dialect
+from holdfast.client.cli.output.formats import pairs
+from holdfast.client.cli.output.responses import envelope
+from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import InvalidArgument, NotFound
+
+if TYPE_CHECKING:
+    from holdfast.client.logical_response import LogicalResponse
+
+
+class NativeTokens(Dialect):
+    """Implements `TokensDialect`."""
+
+    def create(self, role: str, parameters: Mapping[str, Any], *, orphan: bool) -> LogicalResponse:
+        """Create a token. Without a role, an orphan comes from the path that needs no sudo."""
+        path = "auth/token/create"
+        if role:
+            path += f"/{role}"
+        elif orphan:
+            path += "-orphan"
+        with self.app.client() as client:
+            return client.logical.write(path, {**parameters, "no_parent": True} if role and orphan else parameters)
+
+    def show_lookup(self, response: LogicalResponse, field: str) -> None:
+        """Print a token's properties, or one of them."""
+        data = response.data or {}
+        if field:
+            self.app.show_field(data, field)
+        else:
+            # Fields appear under `.data`, as in Vault, and at the top level, as in earlier releases.
+            self.app.show(envelope(response) | data | {"data": data}, lambda: pairs(data))
+
+    def renewal_parameters(self, increment: str) -> dict[str, Any]:
+        """Return the parameters that renew a token or a lease. `increment` may be empty."""
+        return {"increment": increment} if increment else {}
+
+    def capability_parameters(self, path: str) -> dict[str, Any]:
+        """Return the parameters that ask for the capabilities on a path."""
+        return {"paths": [path]}
+
+    def revoke_leases(self, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
+        """Revoke leases. Raises NotFound if a prefix has none."""
+        if force and sync:
+            raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
+        data: dict[str, object] = {"sync": True} if sync else {}
+        if prefix:
+            call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{target.lstrip('/')}"  # a final slash warns
+        else:
+            call, data = "sys/leases/revoke", {"lease_id": target, "sync": sync}
+        if local:
+            data["local"] = True
+        with self.app.client() as client:
+            try:
+                response = client.logical.write(call, data)
+            except InvalidArgument:
+                if not data.pop("local", False):
+                    raise
+                response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
+        tokens = (response.data or {}).get("revoked")
+        if tokens == 0:
+            notes = "".join(
+                f" Note that {warning}." for warning in response.warnings[1:]
+            )  # the first repeats the error
+            raise NotFound(f"nothing was revoked: no lease or token exists under this path.{notes}")
+        if tokens is not None:
+            self.app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
+            return
+        show_response(self.app, response, "", done="Revoked." if sync else "Revocation queued.")
