@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.common.empty_settings import is_empty_setting
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, reject
 from holdfast.core.plugin import Duration
 from holdfast.core.policy import conditions, templates
@@ -54,6 +55,7 @@ class Rule:
     template: the parsed pattern, if it contains `{{...}}`.
     conditions: the network, time, MFA and approval conditions, or None.
     ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
+    empty_keys: the keys that restrict nothing, because their values are empty.
     event_types: the globs of `subscribe_event_types`, or None if the rule lacks that key.
     needs_level_3, needs_level_5: release 0.3.0, or 0.5.0, cannot parse the rule.
     """
@@ -73,6 +75,7 @@ class Rule:
     needs_level_5: bool = False
     list_filter: ListFilter | None = None
     event_types: frozenset[str] | None = None
+    empty_keys: tuple[str, ...] = ()
 
     @property
     def words_of_level_2(self) -> set[str]:
@@ -149,6 +152,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         min_wrapping_s=_duration(fields.get("min_wrapping_ttl"), "min_wrapping_ttl"),
         max_wrapping_s=_duration(fields.get("max_wrapping_ttl"), "max_wrapping_ttl"),
         event_types=_event_types(fields.get("subscribe_event_types")),
+        empty_keys=tuple(key for key in _OFF_IF_EMPTY if key in fields and is_empty_setting(fields[key].value)),
         line=lines.line_and_column(at)[0],
         ignored=_IGNORED_KEYS.intersection(fields)
         | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities"))),
@@ -162,6 +166,9 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
 
 
 _DURATION = Duration("A bound on the TTL of the wrapping token that a request may ask for.")
+
+_OFF_IF_EMPTY = ("min_wrapping_ttl", "max_wrapping_ttl", LIST_FILTER_KEY)
+"""The restrictions that Vault or OpenBao reads as omitted if they are empty."""
 
 _IGNORED_KEYS = frozenset(("comment",))
 _IGNORED_CAPABILITIES = frozenset(("recover", "scan"))
