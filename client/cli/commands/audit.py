@@ -114,7 +114,7 @@ def list_(app: App, *, detailed: bool) -> None:
     """
     devices = app.read("sys/audit")
     if app.follows(Difference.EMPTY_RESULT):
-        from holdfast.client.cli.vault.listings import show_audit_devices
+        from holdfast.client.cli.vault.audit import show_audit_devices
 
         show_audit_devices(app, devices, detailed=detailed)
         return

@@ -13,12 +13,11 @@ from holdfast.client.cli.commands.mount_settings import (
     lockout_settings,
     mount_settings,
     move_mount,
-    show_mounts,
     token_type_option,
     tuning_parameters,
 )
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.mounts import mounts_dialect
 from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group, begin_command
 from holdfast.client.cli.login.commands import METHODS, log_in
@@ -100,7 +99,7 @@ def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
       holdfast auth list
       holdfast auth list -detailed
     """
-    show_mounts(app, "auth", app.read("sys/auth"), detailed=detailed)
+    mounts_dialect(app).show_mounts("auth", app.read("sys/auth"), detailed=detailed)
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -146,8 +145,7 @@ def tune(app: App, /, path: str, **settings: Any) -> None:
       holdfast auth tune -user-lockout-threshold=3 -user-lockout-duration=1h userpass
     """
     path = _strip_auth_prefix(path)
-    base = "sys/mounts/auth" if app.follows(Difference.AUTH_TUNING) else "sys/auth"
-    app.write(f"{base}/{path}/tune", tuning_parameters(app, settings))
+    app.write(mounts_dialect(app).auth_tuning_path(path), tuning_parameters(app, settings))
     app.print_message("Changed.", vault=f"Success! Tuned the auth method at: {path}/")
 
 

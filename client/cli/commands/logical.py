@@ -3,28 +3,25 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.dialects.logical import logical_dialect
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import field_option, raw_format_option
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.output.auth_output import show_auth
 from holdfast.client.cli.output.errors import reading
-from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.cli.output.formats import pairs
 from holdfast.client.cli.output.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
-from holdfast.common.kv_paths import KvPath
-from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.results import LogicalResponse
-    from holdfast.client.sync import Client
 
 _path = click.argument("path", shell_complete=completers.any_path)
 _data = click.argument("data", nargs=-1, shell_complete=completers.data)
@@ -50,9 +47,10 @@ def read(app: App, path: str, data: tuple[str, ...], field: str, snapshot_id: st
     if app.settings.get("format") == "raw":
         _print_body(app, path, parameters)
         return
-    with reading(path.strip("/")), app.client() as client, _kv_path_hint(app, client, path, "get"):
+    dialect = logical_dialect(app)
+    with reading(path.strip("/")), dialect.connect(path, "get") as client:
         response = client.logical.read(path, parameters)
-        if response.data is None and not (app.follows(Difference.OUTPUT) and response.request_id):
+        if not dialect.has_result(response):
             raise NotFound("no data exists at this path.")
     show_response(app, response, field)
 
@@ -82,7 +80,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
     if not data and not force:
         raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
     parameters = app.data(data).fields
-    with app.client() as client, _kv_path_hint(app, client, path, "put"):
+    with logical_dialect(app).connect(path, "put") as client:
         response = client.logical.write(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Written.", vault=f"Success! Data written to: {path.strip('/')}")
 
@@ -105,7 +103,7 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str, *, force: bool
     if not data and not force:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     parameters = app.data(data).fields
-    with app.client() as client, _kv_path_hint(app, client, path, "patch"):
+    with logical_dialect(app).connect(path, "patch") as client:
         response = client.logical.patch(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Changed.", vault=f"Success! Data written to: {path.strip('/')}")
 
@@ -125,17 +123,9 @@ def list_(app: App, path: str, data: tuple[str, ...], snapshot_id: str, *, detai
       holdfast list secret/metadata/myapp limit=10 after=db
     """
     parameters = app.data(data).fields | ({"read_snapshot_id": snapshot_id} if snapshot_id else {})
-    with reading(path.strip("/")), app.client() as client, _kv_path_hint(app, client, path, "list"):
-        if detailed or app.follows(Difference.OUTPUT):
-            from holdfast.client.cli.vault.output import show_keys
-
-            show_keys(app, lambda: client.logical.list(path, parameters), path.strip("/"), detailed=detailed)
-            return
-        keys = (client.logical.list(path, parameters).data or {}).get("keys")
-        if not isinstance(keys, list) or not keys:
-            raise NotFound("no keys exist under this path.")
-    names = sorted(str(key) for key in keys)
-    app.show(names, lambda: table(["Keys"], [[name] for name in names]))
+    dialect = logical_dialect(app)
+    with reading(path.strip("/")), dialect.connect(path, "list") as client:
+        dialect.show_keys(lambda: client.logical.list(path, parameters), path.strip("/"), detailed=detailed)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -151,40 +141,10 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
       holdfast delete secret/data/myapp/db
     """
     parameters = app.data(data).fields
-    with app.client() as client, _kv_path_hint(app, client, path, "delete"):
+    dialect = logical_dialect(app)
+    with dialect.connect(path, "delete") as client:
         response = client.logical.delete(path, parameters)
-    if response.data is None and app.follows(Difference.OUTPUT):
-        field = ""
-    show_response(
-        app, response, field, done="Deleted.", vault=f"Success! Data deleted (if it existed) at: {path.strip('/')}"
-    )
-
-
-@contextmanager
-def _kv_path_hint(app: App, client: Client, path: str, command: str) -> Iterator[None]:
-    """Add a hint to NotFound when a KV version 2 path lacks its `data/` or `metadata/` segment."""
-    try:
-        yield
-    except NotFound:
-        found = None if app.follows(Difference.ERRORS) else _find_kv_path(app, client, path)
-        if found is None or found.is_api_path:
-            raise
-        api_path = found.api_path(command).rstrip("/")
-        raise NotFound(
-            f"{found.mount} is a KV version 2 mount. Use `holdfast kv {command} {path}` or the API path {api_path}."
-        ) from None
-
-
-def _find_kv_path(app: App, client: Client, path: str) -> KvPath | None:
-    """Split a path at its mount. Return None unless that is a KV version 2 mount."""
-    try:
-        with app.preparing(client) as reader:
-            mount = reader.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
-    except HoldfastError:
-        return None
-    if mount.get("type") != "kv" or mount["options"].get("version") == "1":
-        return None
-    return KvPath(mount["path"], f"{path.strip('/')}/".removeprefix(mount["path"]))
+    dialect.show_deleted(response, path.strip("/"), field)
 
 
 def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "", vault: str = "") -> None:

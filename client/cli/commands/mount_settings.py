@@ -1,4 +1,4 @@
-"""Mount flags and tables that `holdfast secrets` and `holdfast auth` share."""
+"""Mount flags and requests that `holdfast secrets` and `holdfast auth` share."""
 
 from __future__ import annotations
 
@@ -8,10 +8,8 @@ from typing import Any, TypeVar
 import click
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.mounts import mounts_dialect
 from holdfast.client.cli.input.data import named_values
-from holdfast.client.cli.output.formats import table
-from holdfast.client.local_errors import LocalError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -132,8 +130,7 @@ def enabling_parameters(type_: str, flags: Mapping[str, Any]) -> dict[str, Any]:
 def tuning_parameters(app: App, flags: Mapping[str, Any]) -> dict[str, Any]:
     """Return the parameters of the request that tunes a mount. Raises LocalError if there are none."""
     parameters = _given_settings(flags)
-    if not parameters and not app.follows(Difference.NOTHING_TO_DO):
-        raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
+    mounts_dialect(app).check_tuning(parameters)
     return parameters
 
 
@@ -144,16 +141,6 @@ def move_mount(app: App, kind: str, source: str, destination: str) -> None:
     app.print_message(
         f"Moved to {destination.strip('/')}/.", vault=f"Started moving {text}\nSuccess! Finished moving {text}"
     )
-
-
-def show_mounts(app: App, command: str, mounts: Mapping[str, Any], *, detailed: bool) -> None:
-    """Print the output of `secrets list` or `auth list`."""
-    if app.follows(Difference.OUTPUT):
-        from holdfast.client.cli.vault import listings
-
-        listings.show_mounts(app, command, mounts, detailed=detailed)
-    else:
-        app.show(mounts, lambda: mount_table(mounts, detailed=detailed))
 
 
 def _given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
@@ -170,21 +157,3 @@ def _given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
         else:
             settings[name] = list(value) if isinstance(value, tuple) else value
     return settings
-
-
-def mount_table(mounts: Mapping[str, Any], *, detailed: bool) -> str:
-    """Format mounts as a table. `detailed` adds their settings."""
-    headings = ["Path", "Type", "Accessor", "Description"]
-    rows = []
-    for path, mount in sorted(mounts.items()):
-        row = [path, mount["type"], mount["accessor"], mount["description"]]
-        if detailed:
-            config = mount.get("config") or {}
-            ttls = [config.get(name) or "system" for name in ("default_lease_ttl", "max_lease_ttl")]
-            listing = config.get("listing_visibility") or "hidden"
-            row += [*ttls, config.get("token_type") or "", listing, mount.get("options"), mount.get("uuid")]
-            row.append("local" if mount.get("local") else "replicated")
-        rows.append(row)
-    if detailed:
-        headings += ["Default TTL", "Max TTL", "Token Type", "Listing", "Options", "UUID", "Replication"]
-    return table(headings, rows)

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import click
 
 from holdfast.client.cli.app import App, InputReader, pass_app
-from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.namespaces import namespaces_dialect
 from holdfast.client.cli.flags import field_option, ignored_yes_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
-from holdfast.client.cli.output.formats import pairs, table
-from holdfast.client.cli.vault.output import show_keys
 from holdfast.client.local_errors import LocalError
-from holdfast.client.results import LogicalResponse
 
 _BASE = "sys/namespaces"
 
@@ -56,7 +50,9 @@ def create(app: App, path: str, custom_metadata: tuple[str, ...], field: str) ->
     """
     metadata = _parse_metadata(custom_metadata)
     with app.client() as client:
-        _show(app, client.logical.write(_path(path), {"custom_metadata": metadata} if metadata else None), field)
+        namespaces_dialect(app).show_namespace(
+            client.logical.write(_path(path), {"custom_metadata": metadata} if metadata else None), field
+        )
 
 
 @namespace.command("list", cls=Command, context_settings=SETTINGS)
@@ -73,15 +69,7 @@ def list_(app: App, recursive: bool, detailed: bool) -> None:  # noqa: FBT001
     """
     with app.client() as client:
         parameters = {"recursive": True} if recursive else None
-        if app.follows(Difference.OUTPUT):
-            show_keys(app, lambda: client.logical.list(_BASE, parameters), _BASE, detailed=detailed)
-            return
-        data: dict[str, Any] = client.logical.list(_BASE, parameters).data or {}
-    if not detailed:
-        app.show(data["keys"], lambda: "\n".join(["Keys", "----", *data["keys"]]))
-        return
-    rows = [[path, info["id"], "yes" if info["locked"] else ""] for path, info in data["key_info"].items()]
-    app.show(data["key_info"], lambda: table(["Path", "ID", "Locked"], rows))
+        namespaces_dialect(app).show_children(lambda: client.logical.list(_BASE, parameters), detailed=detailed)
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -95,7 +83,7 @@ def lookup(app: App, path: str) -> None:
       holdfast namespace lookup team
     """
     with app.client() as client:
-        _show(app, client.logical.read(_path(path)))
+        namespaces_dialect(app).show_namespace(client.logical.read(_path(path)))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -119,7 +107,7 @@ def patch(
     if not changes:
         raise LocalError("specify a change with -custom-metadata or -remove-custom-metadata.", field="-custom-metadata")
     with app.client() as client:
-        _show(app, client.logical.patch(_path(path), {"custom_metadata": changes}), field)
+        namespaces_dialect(app).show_namespace(client.logical.patch(_path(path), {"custom_metadata": changes}), field)
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -155,7 +143,7 @@ def lock(app: App, path: str) -> None:
       holdfast namespace lock -namespace=team -yes
     """
     with app.client() as client:
-        _show(app, client.logical.write(_lock_path("lock", path)))
+        namespaces_dialect(app).show_namespace(client.logical.write(_lock_path("lock", path)))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -193,11 +181,3 @@ def _lock_path(verb: str, path: str) -> str:
 
 def _parse_metadata(pairs_: tuple[str, ...]) -> dict[str, str]:
     return named_values(pairs_, "-custom-metadata=key=value", field="-custom-metadata")
-
-
-def _show(app: App, response: LogicalResponse, field: str = "") -> None:
-    data = response.data or {}
-    if field or app.follows(Difference.OUTPUT):
-        show_response(app, response, field)
-    else:
-        app.show(data, lambda: pairs(data))

@@ -6,7 +6,7 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.logical import logical_dialect
 from holdfast.client.cli.groups import SETTINGS, Command
 
 
@@ -22,8 +22,5 @@ def path_help(app: App, path: str) -> None:
       holdfast path-help secret/data/myapp/db
       holdfast path-help sys/mounts/secret
     """
-    if app.follows(Difference.REQUESTS):
-        data = app.vault_client(wrap_ttl_s=0).read(path, {"help": 1}).body
-    else:
-        data = app.read(f"sys/internal/help/{path.strip('/')}")
+    data = logical_dialect(app).read_help(path)
     app.show(data, lambda: str(data["help"]))

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 import click
 
 from holdfast.client.cli.app import App, pass_app
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.plugins import plugins_dialect
 from holdfast.client.cli.flags import field_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
-from holdfast.client.cli.output.formats import pairs, table
-from holdfast.client.cli.vault import listings, output
 
 _BINARY_KINDS = ("secret", "auth", "database")
 _KINDS = (*_BINARY_KINDS, "audit")
@@ -44,22 +39,7 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
       holdfast plugin list
       holdfast plugin list -detailed secret
     """
-    if app.follows(Difference.OUTPUT):
-        listings.show_plugins(app, app.read("sys/plugins/catalog"), kind, detailed=detailed)
-        return
-    catalog: list[Mapping[str, Any]] = app.read("sys/plugins/catalog")["detailed"]
-    selected = [entry for entry in catalog if kind in (None, entry["type"])]
-    headings = ["Name", "Type", "Version", *(["Builtin", "Origin"] if detailed else [])]
-    rows = [
-        [
-            entry["name"],
-            entry["type"],
-            entry["version"],
-            *([entry["builtin"], entry.get("origin") or entry.get("sha256")] if detailed else []),
-        ]
-        for entry in selected
-    ]
-    app.show(selected, lambda: table(headings, rows))
+    plugins_dialect(app).show_catalog(app.read("sys/plugins/catalog"), kind, detailed=detailed)
 
 
 @plugin.command(cls=Command, context_settings=SETTINGS)
@@ -77,18 +57,7 @@ def info(app: App, kind: str, name: str, version: str, field: str) -> None:
     """
     with app.client() as client:
         details = client.logical.read(f"sys/plugins/catalog/{kind}/{name}", _selecting(version)).data or {}
-    if app.follows(Difference.OUTPUT):
-        details = {
-            "args": [],
-            **dict.fromkeys(("command", "deprecation_status", "oci_image", "runtime", "sha256"), ""),
-            **details,
-        }
-    if field:
-        app.show_field(details, field)
-    elif app.follows(Difference.OUTPUT):
-        output.show_data(app, details)
-    else:
-        app.show(details, lambda: pairs(details))
+    plugins_dialect(app).show_plugin(details, field)
 
 
 @plugin.command(cls=Command, context_settings=SETTINGS)
@@ -111,9 +80,7 @@ def register(
     """
     arguments = [argument for group in args for argument in group.split(",")]
     entry = {"sha256": sha256, "command": command or name, "args": arguments, "env": list(env), "version": version}
-    if app.follows(Difference.REQUESTS):
-        entry = {name: value for name, value in entry.items() if value}
-    app.write(f"sys/plugins/catalog/{kind}/{name}", entry)
+    app.write(f"sys/plugins/catalog/{kind}/{name}", plugins_dialect(app).select_sent(entry))
     app.print_message(f"Registered the plug-in {name}.", vault=f"Success! Registered plugin: {name}")
 
 
@@ -156,15 +123,8 @@ def reload(app: App, name: str, kind: str | None, mounts: tuple[str, ...], scope
         result = app.write(f"sys/plugins/reload/{kind or 'unknown'}/{name}", data)
     else:
         result = app.write("sys/plugins/reload/backend", {**data, "mounts": ",".join(mounts)})
-    if app.follows(Difference.OUTPUT):
-        reloaded = f"plugin: {name}" if name else f"mounts: [{' '.join(mounts)}]"
-        click.echo(
-            f"Success! Reloading {reloaded}, reload_id: {result.get('reload_id')}"
-            if scope
-            else f"Success! Reloaded {reloaded}"
-        )
-    else:
-        app.show(result, lambda: pairs(result))
+    reloaded = f"plugin: {name}" if name else f"mounts: [{' '.join(mounts)}]"
+    plugins_dialect(app).show_reloaded(result, reloaded, is_global=bool(scope))
 
 
 def _selecting(version: str) -> dict[str, str] | None:

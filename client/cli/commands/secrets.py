@@ -12,11 +12,10 @@ from holdfast.client.cli.commands.mount_settings import (
     enabling_parameters,
     mount_settings,
     move_mount,
-    show_mounts,
     tuning_parameters,
 )
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.dialects.mounts import mounts_dialect
 from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 
@@ -44,7 +43,7 @@ def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
       holdfast secrets list
       holdfast secrets list -detailed
     """
-    show_mounts(app, "secrets", app.read("sys/mounts"), detailed=detailed)
+    mounts_dialect(app).show_mounts("secrets", app.read("sys/mounts"), detailed=detailed)
 
 
 @secrets.command(cls=Command, context_settings=SETTINGS)
@@ -68,8 +67,8 @@ def enable(app: App, /, type_: str, path: str, **flags: Any) -> None:
     options = parameters.get("options", {})
     if named == "kv-v2":  # Vault's name
         parameters |= {"type": "kv", "options": options | {"version": "2"}}
-    elif named == "kv" and not app.follows(Difference.KV_VERSION):
-        parameters["options"] = {"version": "2"} | options
+    elif named == "kv" and (defaults := mounts_dialect(app).default_kv_options()):
+        parameters["options"] = defaults | options
     app.write(f"sys/mounts/{path}", parameters)
     version = f" version={parameters.get('options', {}).get('version')}" if parameters["type"] == "kv" else ""
     app.print_message(
