@@ -9,8 +9,7 @@ from dataclasses import replace
 from support.differential import read_back
 from support.histories.dice import Dice
 from support.release_comparison.scripts import COMMAND, METHODS
-from support.released.writes import _simplified
-from support.vault.openapi import CAPTURE, Json, Operation, operations
+from support.vault.openapi import CAPTURE, Json, Operation, operations, simplify_schema
 from support.virtual.races.steps import Step, delete, read, write
 
 _READS_MAX = 5
@@ -57,7 +56,7 @@ class Declarations:
         readable = {path for path, one in routes if one.verb == "get"}
         yield write(f"sys/mounts/{cases.mount}", type=cases.mount)
         for path, own, name, schema in dice.sample(read_back.list_parameters(cases, writes, readable), 3):
-            for body in read_back.sample_writes(own, name, _simplified(schema)):
+            for body in read_back.sample_writes(own, name, simplify_schema(schema)):
                 yield write(path, **body)
                 yield read(path)
             yield delete(path)
@@ -95,7 +94,7 @@ def to_command(step: Step) -> Step:
 
 def _draw_parameters(dice: Dice, operation: Operation) -> Json:
     """Prefer switches, because most restrictions are switches and every value is valid."""
-    schemas = {name: _simplified(schema) for name, schema in sorted(operation.parameters.items())}
+    schemas = {name: simplify_schema(schema) for name, schema in sorted(operation.parameters.items())}
     switches = [name for name, schema in schemas.items() if schema.get("type") == "boolean"]
     if switches and dice.chance(0.6):
         return {name: dice.chance(0.5) for name in dice.choices(switches, k=3)}
