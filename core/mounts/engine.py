@@ -453,8 +453,11 @@ class MountsEngine:
                 "config is accepted only when enabling a mount: send tuning settings as top-level parameters",
                 field="config",
             )
+        settings = ctx.data
+        if ctx.like_vault and not settings["force_no_cache"]:  # Vault ignores it here, and its clients send false
+            settings = {**settings, "force_no_cache": None}
         changes: dict[str, Any] = {
-            "config": mount_tuning.apply_tuning(mount.config, ctx.data, mount.kind, ctx.longest_ttl_s)
+            "config": mount_tuning.apply_tuning(mount.config, settings, mount.kind, ctx.longest_ttl_s)
         }
         if ctx.data["description"] is not None:
             changes["description"] = ctx.data["description"]

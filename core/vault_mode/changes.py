@@ -396,6 +396,12 @@ RESPONSES: Sequence[Change] = (
         VAULT_ONLY,
     ),
     Change(
+        "force_no_cache",
+        "Tuning a mount with `force_no_cache=false` resets the setting.",
+        "It keeps the setting, because Vault's clients send that value with any other change.",
+        VAULT_ONLY,
+    ),
+    Change(
         "paths below a mount",
         "`sys/mounts/PATH` and the `tune` paths need the exact path of a mount.",
         "Reading or tuning a path below a mount applies to that mount, if the caller may also do so at its own path.",

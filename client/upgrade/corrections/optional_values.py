@@ -52,6 +52,15 @@ CORRECTIONS = (
         check="your clients and scripts",
     ),
     Correction(
+        area="tuning and `force_no_cache`",
+        change="In Vault mode, tuning a mount ignores `force_no_cache=false`, which Vault's clients send with any other"
+        " change. It used to reset the setting, which has no effect, so Terraform's next plan had a change",
+        action="",
+        reason="Vault",
+        wider_access="",
+        check="your clients and scripts",
+    ),
+    Correction(
         feature="Auth methods and MFA",
         area="GCP endpoints without a scheme",
         change="`custom_endpoint` accepts `HOST` and `HOST:PORT`, also in an import from Vault, and uses HTTPS",

@@ -134,3 +134,11 @@ async def test_lease_ttl_follows_mount_tuning() -> None:
         await node.ask("update", f"{engine.type}/config/{role}", settings)
         given = await node.core.handle(node.request("read", f"{engine.type}/creds/{role}"))
         assert given.lease_duration_s == expected
+
+
+@pytest.mark.mode_difference("force_no_cache")
+async def test_tuning_with_a_clients_default_keeps_force_no_cache(applies: bool) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/mounts/apps", {"type": "kv", "config": {"force_no_cache": True}})
+    await node.ask("update", "sys/mounts/apps/tune", {"default_lease_ttl": "1h", "force_no_cache": False})
+    assert (await node.ask("read", "sys/mounts/apps/tune"))["force_no_cache"] is applies
