@@ -75,6 +75,33 @@ values:
   issuing_certificates: *urls
   ocsp_servers*: *urls
 
+changes:
+  default_lease_ttl: 20m
+  max_lease_ttl: 3h
+  "*max*_ttl*": 10800
+  "*ttl": 1200
+  "*ttl_seconds": 1200
+  token_period: 1800
+  secret_id_bound_cidrs: [192.0.2.0/24]
+  "*cidrs": [192.0.2.0/24]
+  listing_visibility: hidden
+  "*_headers": [X-Three]
+  "*policies": [two, Three]
+  username_template: "{{random 24}}"
+  "*_endpoint": https://$other_closed
+  "*region": eu-central-1
+  data_json: '{"password":"two"}'
+  "*uri_sans": [spiffe://shop.test/web]
+  "*_domains": [bank.test]
+  key_bits: 256
+  signature_bits: 256
+  key_usage: [KeyAgreement, DigitalSignature]
+  "*_duration": 20m0s
+  "*safety_buffer": 72h
+  crl_distribution_points: &other_urls [https://$other_closed/three]
+  issuing_certificates: *other_urls
+  ocsp_servers*: *other_urls
+
 resources:
   # The system
   audit:
@@ -98,9 +125,14 @@ resources:
       ssh: {type: ssh}
       totp: {type: totp}
       transit: {type: transit}
-  namespace: {without_vault: &enterprise only Vault Enterprise has it, values: {path_fq: null}}
+  namespace:
+    without_vault: &enterprise only Vault Enterprise has it
+    values: {path_fq: null}
+    changes: {custom_metadata: {Team: Bank}}  # the provider never removes a key
   password_policy: {values: {policy: "length = 20\nrule \"charset\" { charset = \"abc1\" }\n"}, import_id: $name}
-  policy: {values: {policy: 'path "apps/*" { capabilities = ["read"] }'}}
+  policy:
+    values: {policy: 'path "apps/*" { capabilities = ["read"] }'}
+    changes: {policy: 'path "apps/*" { capabilities = ["list"] }'}
   quota_config: {import_id: sys/quotas/config}
   quota_lease_count:
     without_vault: *enterprise
@@ -109,6 +141,8 @@ resources:
   quota_rate_limit:
     mount: auth/approle
     values: {path: auth/$name/, rate: 100000, group_by: null, secondary_rate: null, inheritable: false}
+    changes: {rate: 200000}
+    fixed: [role]  # it needs the path, whose change replaces the quota
   raft_autopilot:
     values: {dead_server_last_contact_threshold: 1h0m0s, last_contact_threshold: 20s, server_stabilization_time: 20s,
              max_trailing_logs: 500, disable_upgrade_migration: null}
@@ -139,16 +173,19 @@ resources:
     values: {mfa_method_ids: [$mfa_method], auth_method_types: [userpass], identity_entity_ids: [$entity],
              identity_group_ids: [$group]}
   identity_mfa_totp: {values: {algorithm: SHA256, digits: 8, key_size: 32, period: 60, qr_size: 100, skew: 0}}
-  identity_oidc: {values: {issuer: https://id.shop.test}}
+  identity_oidc: {values: {issuer: https://id.shop.test}, changes: {issuer: "https://id.shop.test:8200"}}
   identity_oidc_assignment: {values: {entity_ids: [$entity], group_ids: [$group]}}
   identity_oidc_client:
     setup: &oidc_key {identity/oidc/key/$name: {}}
     values: {key: $name, assignments: [allow_all], client_type: public, redirect_uris: *urls}
+    changes: {redirect_uris: *other_urls}
+    fixed: [client_type]
   identity_oidc_key: {values: {algorithm: ES256, rotation_period: 3600}}
   identity_oidc_key_allowed_client_id: {setup: *oidc_key, values: {key_name: $name}}
   identity_oidc_provider:
     setup: {identity/oidc/scope/$name: {template: &claims '{"team": {{identity.entity.metadata.team}}}'}}
     values: {issuer_host: id.shop.test, scopes_supported: [$name]}
+    changes: {issuer_host: "id.shop.test:8200"}
   identity_oidc_role:
     setup: *oidc_key
     values: {key: $name, template: *claims}
@@ -161,7 +198,7 @@ resources:
       auth/$name/role/app: {role_id: role-id}
       auth/$name/role/app/custom-secret-id: {secret_id: secret-id}
     needs: {secret_id: secret-id}
-  approle_auth_backend_role: {mount: auth/approle}
+  approle_auth_backend_role: {mount: auth/approle, fixed: [local_secret_ids]}
   approle_auth_backend_role_secret_id:
     mount: auth/approle
     setup: {auth/$name/role/$name: {}}
@@ -225,6 +262,13 @@ resources:
       iam_alias: unique_id
       iam_metadata: [role, project_id]
       custom_endpoint: {api: http://$closed, compute: http://$closed, crm: http://$closed, iam: http://$closed}
+    alternatives:
+      hosts: {custom_endpoint: {api: localhost, compute: $closed, crm: "https://localhost", iam: https://$closed}}
+    changes:
+      credentials: $other_gcp_credentials
+      gce_alias: role_id
+      iam_metadata: [role]
+      custom_endpoint: {api: $other_closed, compute: localhost, crm: http://$other_closed, iam: "localhost:2"}
   gcp_auth_backend_role:
     mount: auth/gcp
     needs: {bound_service_accounts: [app@shop.iam.gserviceaccount.com]}
@@ -236,6 +280,7 @@ resources:
   github_auth_backend:
     needs: {organization_id: 5}  # Vault would ask GitHub for it
     values: {base_url: http://$closed/, tune: null}
+    changes: {base_url: https://localhost/api/v3/}
     alternatives: &tuned {tuned: {tune: generated, token_ttl: null, token_max_ttl: null, token_type: null}}
   github_team: {mount: auth/github}
   github_user: {mount: auth/github}
@@ -268,6 +313,8 @@ resources:
     mount: auth/kubernetes
     needs: {kubernetes_ca_cert: $certificate}  # Vault would read its pod's
     values: {kubernetes_host: https://$closed, pem_keys: [$public_key]}
+    alternatives: {host: {kubernetes_host: localhost}, port: {kubernetes_host: $closed}}
+    changes: {kubernetes_host: https://$other_closed}
   kubernetes_auth_backend_role:
     mount: auth/kubernetes
     needs: {bound_service_account_namespaces: [two, One]}
@@ -276,7 +323,10 @@ resources:
     values: {url: ldap://$closed, dereference_aliases: always, tls_min_version: tls12, tls_max_version: tls13,
              userattr: sAMAccountName, userfilter: "({{.UserAttr}}={{.Username}})", groupfilter: "(member={{.UserDN}})",
              userdn: &people "ou=people,dc=example,dc=com", groupdn: "ou=groups,dc=example,dc=com", tune: null}
-    alternatives: *tuned
+    alternatives:
+      <<: *tuned
+      urls: {url: "ldaps://localhost,ldap://$closed"}
+    changes: {url: ldaps://$other_closed, dereference_aliases: never, tls_min_version: tls13, userattr: uid}
   ldap_auth_backend_group: {mount: auth/ldap, values: {groupname: Ops}}
   ldap_auth_backend_user: {mount: auth/ldap}
 
@@ -358,7 +408,9 @@ resources:
       mysql: {<<: [*mysql, *connection], name: mysql}
       mongodb: {<<: [*mongodb, *connection], name: mongodb}
       redis: {<<: [*redis, *connection], name: redis}
-  gcp_secret_backend: {values: {credentials: $gcp_credentials, service_account_email: null}}
+  gcp_secret_backend:
+    values: {credentials: $gcp_credentials, service_account_email: null}
+    changes: {credentials: $other_gcp_credentials}
   gcp_secret_impersonated_account:
     without_vault: &google Vault's engine cannot be pointed away from Google
     mount: gcp
@@ -377,7 +429,7 @@ resources:
     needs: *gcp
     values: {secret_type: access_token, binding: *binding}
   generic_secret: {mount: kv-v2, values: {path: $name/db, disable_read: false}}
-  kubernetes_secret_backend: {needs: {kubernetes_host: https://$closed}}
+  kubernetes_secret_backend: {needs: {kubernetes_host: https://$closed}, changes: {kubernetes_host: https://localhost}}
   kubernetes_secret_backend_role:
     mount: kubernetes
     needs: {allowed_kubernetes_namespaces: [two, One], service_account_name: app}
@@ -394,9 +446,11 @@ resources:
     mount: kv-v2
     needs: {data_json: '{"password":"one"}'}
     values: {cas: 0, disable_read: false, custom_metadata: {delete_version_after: 86400}}
+    changes: {cas: 1, data_json: '{"password":"two"}', custom_metadata: {delete_version_after: 172800}}
   ldap_secret_backend:
     needs: {bindpass: secret}
     values: {url: ldap://$closed, schema: ad, credential_type: null, userdn: *people}
+    changes: {url: "ldaps://localhost,ldap://$other_closed", bindpass: other, schema: openldap}
   ldap_secret_backend_dynamic_role:
     mount: ldap
     values:
@@ -412,6 +466,8 @@ resources:
     setup: *ldap
     needs: {rotation_period: 86400}
     values: {username: ada, dn: "uid=ada,ou=people,dc=example,dc=com", skip_import_rotation: true}
+    changes: {rotation_period: 172800}
+    fixed: [dn, skip_import_rotation]
   pki_secret_backend_acme_eab:
     mount: pki
     setup:
@@ -482,7 +538,10 @@ resources:
     needs: {issuer_ref: $issuer}
     values: {<<: *excluded, not_after: null, ttl: 600h, skid: "01:02:03:04"}
   pki_secret_backend_sign: {mount: pki, setup: {$name/roles/$name: *any_name}, values: {not_after: null}}
-  rabbitmq_secret_backend: {needs: {verify_connection: false, password: secret}, values: {connection_uri: http://$closed}}
+  rabbitmq_secret_backend:
+    needs: {verify_connection: false, password: secret}
+    values: {connection_uri: http://$closed}
+    changes: {connection_uri: https://localhost, password: other}
   rabbitmq_secret_backend_role: {mount: rabbitmq, needs: {tags: management}}
   ssh_secret_backend_ca:
     mount: ssh
@@ -514,6 +573,8 @@ resources:
     needs: {deletion_allowed: true}
     values: {type: aes256-gcm96, auto_rotate_period: 86400, context: c2hvcA==, key_size: null, min_decryption_version: 1,
              min_encryption_version: 1, hybrid_key_type_ec: null, hybrid_key_type_pqc: null, parameter_set: null}
+    changes: {auto_rotate_period: 172800}
+    fixed: [exportable, allow_plaintext_backup]
     alternatives:
       hmac: {type: hmac, key_size: 64, derived: null, convergent_encryption: null, context: null}
       signing: {type: ecdsa-p256, derived: null, convergent_encryption: null, context: null}

@@ -1,6 +1,6 @@
 """Generates the arguments of each resource type from the provider's schema and the table of overrides."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -12,7 +12,6 @@ BATCHES = ("required", "all", "other", "separate")
 """The cases with only the required attributes, with all, with alternatives, and those that would disturb the others."""
 
 _GENERATE = "generated"
-_DEFAULTS = {"bool": True, "number": 5}
 
 
 class Overrides(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -28,6 +27,13 @@ class Overrides(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The values of other attributes. None omits the attribute, and "generated" undoes that."""
     alternatives: dict[str, dict[str, Any]] = {}
     """Further cases by name, each as changes to the case with all attributes."""
+    changes: dict[str, Any] = {}
+    """The second values of attributes, in the cases that have them.
+
+    Without an entry, a generated value gets a second one, and a value from these overrides is kept.
+    """
+    fixed: list[str] = []
+    """The attributes that Vault or the provider refuses to change. A change neither adds nor alters them."""
     import_id: str = ""
     """The ID for an import, if it is not the attribute `id`."""
     credentials: list[str] = []
@@ -47,6 +53,8 @@ class Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Patterns of attributes and blocks that no case sets unless its overrides do."""
     values: dict[str, Any]
     """Values by attribute pattern. The first match applies."""
+    changes: dict[str, Any]
+    """The second values, by a pattern of `values`. A pattern without an entry keeps its value."""
     resources: dict[str, Overrides]
 
     @classmethod
@@ -66,6 +74,8 @@ class Case(msgspec.Struct, frozen=True):
     """The resource type without `vault_`."""
     label: str
     arguments: dict[str, Any]
+    changed: dict[str, Any]
+    """The arguments of the second apply."""
     overrides: Overrides
 
     @property
@@ -80,26 +90,50 @@ class Case(msgspec.Struct, frozen=True):
 
 
 def generate_cases(table: Table, schemas: Mapping[str, Any]) -> Iterator[Case]:
-    """Yield the cases of every resource type in the table. schemas: the types' blocks."""
+    """Yield the cases of every resource type in the table. schemas: the types' blocks.
+
+    The case with only the required attributes is changed by adding the others. Every other case gets second values.
+    """
     for kind, overrides in table.resources.items():
         block = schemas[kind]
         mounts = {name: "$name" for name in ("backend", "mount") if overrides.mount and name in block["attributes"]}
         needs = mounts | overrides.needs
         given = needs | overrides.values
         complete = _arguments(table, block, given)
+        changed = _arguments(table, block, given, changes=overrides.changes)
         required = _arguments(table, block, overrides.values | needs, only=needs)
-        variants = {"required": required, "all": complete}
-        variants |= {name: _arguments(table, block, given | more) for name, more in overrides.alternatives.items()}
-        if (write_only := _as_write_only(block, complete)) != complete:
-            variants["write_only"] = write_only
-        for label, arguments in variants.items():
-            yield Case(kind, label, arguments, overrides)
+        added = _arguments(table, block, given | overrides.changes)
+        variants = {"required": (required, added), "all": (complete, changed)}
+        for label, more in overrides.alternatives.items():
+            first = _arguments(table, block, given | more)
+            second = _arguments(table, block, given | more, changes=overrides.changes)
+            variants[label] = first, second
+        if (write_only := _as_write_only(block, complete, version=1)) != complete:
+            variants["write_only"] = write_only, _as_write_only(block, changed, version=2)
+        for label, (first, second) in variants.items():
+            yield Case(kind, label, first, with_kept(first, second, overrides.fixed), overrides)
 
 
-def _arguments(table: Table, block: Any, given: Mapping[str, Any], only: Iterable[str] | None = None) -> dict[str, Any]:
-    """Return the arguments of a block. only: the optional ones to set, by default all."""
+def with_kept(before: Mapping[str, Any], after: Mapping[str, Any], names: Container[str]) -> dict[str, Any]:
+    """Return changed arguments, of which those with some names are as they were before."""
+    kept = {name: value for name, value in before.items() if name in names}
+    return {name: value for name, value in after.items() if name not in names} | kept
+
+
+def _arguments(
+    table: Table,
+    block: Any,
+    given: Mapping[str, Any],
+    only: Iterable[str] | None = None,
+    changes: Mapping[str, Any] | None = None,
+) -> dict[str, Any]:
+    """Return the arguments of a block.
+
+    only: the optional ones to set, by default all. changes: `Overrides.changes`, to return the second values.
+    """
     members = {**block.get("attributes", {}), **block.get("block_types", {})}
-    assert given.keys() <= members.keys(), f"not in the schema: {given.keys() - members.keys()}"
+    unknown = {*given, *(changes or ())} - members.keys()
+    assert not unknown, f"not in the schema: {unknown}"
     arguments = {}
     for name, member in members.items():
         value = given.get(name, _GENERATE)
@@ -108,37 +142,50 @@ def _arguments(table: Table, block: Any, given: Mapping[str, Any], only: Iterabl
             is_omitted = value == _GENERATE and _matches(name, table.omitted)
             if value is None or is_omitted or not is_settable or (only is not None and name not in only):
                 continue
+        change = (changes or {}).get(name, _GENERATE)
         if "block" in member:
             nested = {} if value == _GENERATE else value
-            arguments[name] = _arguments(table, member["block"], nested, None if only is None else nested)
+            nested_changes = None if changes is None else {} if change == _GENERATE else change
+            arguments[name] = _arguments(
+                table, member["block"], nested, None if only is None else nested, nested_changes
+            )
+        elif change != _GENERATE:
+            arguments[name] = change
+        elif value == _GENERATE:
+            arguments[name] = _generate(table, name, member["type"], is_second=changes is not None)
         else:
-            arguments[name] = _generate(table, name, member["type"]) if value == _GENERATE else value
+            arguments[name] = value
     return arguments
 
 
-def _generate(table: Table, name: str, kind: Any) -> Any:
+def _generate(table: Table, name: str, kind: Any, *, is_second: bool) -> Any:
     """Return a value of a type. Lists are unsorted and in mixed case, so that normalizing them shows."""
     for pattern, value in table.values.items():
         if kind != "bool" and fnmatchcase(name, pattern):
-            return value
+            return table.changes.get(pattern, value) if is_second else value
     match kind:
         case ["list" | "set", ["object", members]]:
-            return [{member: _generate(table, member, members[member]) for member in members}]
+            return [{member: _generate(table, member, members[member], is_second=is_second) for member in members}]
         case ["list" | "set", "string"]:
-            return ["two", "One"]
+            return ["two", "Three"] if is_second else ["two", "One"]
         case ["map", "string"]:
-            return {"Team": "Shop"}
-    return name.replace("_", "-") if kind == "string" else _DEFAULTS[kind]
+            return {"Site": "North"} if is_second else {"Team": "Shop"}
+        case "bool":
+            return not is_second
+        case "number":
+            return 7 if is_second else 5
+    assert kind == "string", f"{name} has the unknown type {kind}"
+    return name.replace("_", "-") + ("-2" if is_second else "")
 
 
-def _as_write_only(block: Any, arguments: Mapping[str, Any]) -> dict[str, Any]:
+def _as_write_only(block: Any, arguments: Mapping[str, Any], version: int) -> dict[str, Any]:
     """Return the arguments with each one that has a write-only form, such as `password_wo`, in that form."""
     changed = {}
     for name, value in arguments.items():
         if name in block.get("block_types", ()):
-            changed[name] = _as_write_only(block["block_types"][name]["block"], value)
+            changed[name] = _as_write_only(block["block_types"][name]["block"], value, version)
         elif f"{name}_wo" in block["attributes"]:
-            changed |= {f"{name}_wo": value, f"{name}_wo_version": 1}
+            changed |= {f"{name}_wo": value, f"{name}_wo_version": version}
         else:
             changed[name] = value
     return changed

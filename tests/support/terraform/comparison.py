@@ -4,14 +4,22 @@ import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import Any
 
 from support.processes.command import Holdfast
 from support.processes.running import Running, configured, running_cluster
-from support.terraform.cases import Case
+from support.terraform.cases import Case, with_kept
 from support.terraform.fixtures import Fixtures, Shared
 from support.terraform.workspace import ERROR, Outcome, Workspace
 from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
+Arguments = dict[str, dict[str, Any]]
+"""By resource address."""
+
+_APPLYING = ("apply", "change")
+"""The steps that Vault must accept. It may refuse to undo a change."""
+_NEEDING_VAULT = ("import", "plan after the change back")
+"""The steps whose plans have changes that are the provider's fault. It does not send most removed attributes."""
 _AFTER_DELETION = "plan after a deletion outside Terraform"
 
 
@@ -24,22 +32,24 @@ def compare(cases: Sequence[Case], folder: Path) -> Iterator[str]:
             on_vault.apply([case for case in cases if not case.overrides.without_vault], shared, vault)
             snapshot = vault.save_snapshot(folder / "vault.snap")
             shutil.copytree(on_vault.workspace.folder, folder / "migrated")
+            on_vault.change()
             on_vault.destroy()
         with running_cluster(1, configured(vault_mode=True)) as running, closing(Api.of_cluster(running)) as api:
             on_holdfast = _Run(folder / "holdfast", _environment(running, running.token))
             on_holdfast.apply(cases, shared, api)
+            on_holdfast.change()
             on_holdfast.destroy()
         migrated = _plan_after_import(vault, snapshot, folder / "migrated")
     for case in cases:
-        if mistake := on_vault.outcomes["apply"].get(case.address):
-            yield f"{case.address}: the case is wrong, because Vault rejects it: {mistake[ERROR]:.600}"
-            continue
         for step, outcome in on_holdfast.outcomes.items():
+            if step in _APPLYING and (mistake := on_vault.outcomes[step].get(case.address)):
+                yield f"{case.address}: {step}: the case is wrong, because Vault rejects it: {mistake[ERROR]:.600}"
+                break
             if step == _AFTER_DELETION:
                 yield from _other_recovery(case, step, outcome, on_vault.outcomes[step])
-            elif step != "import" or not case.overrides.without_vault:
+            elif step not in _NEEDING_VAULT or not case.overrides.without_vault:
                 yield from _worse(case, step, outcome, on_vault.outcomes[step])
-            if case.address in on_holdfast.outcomes["apply"]:
+            if step in _APPLYING and case.address in outcome:
                 break
         yield from _worse(case, "plan after a snapshot import", migrated, on_vault.outcomes["plan"])
 
@@ -51,26 +61,54 @@ class _Run:
         self.workspace = Workspace(folder, environment)
         self._imports = Workspace(folder.with_name(f"{folder.name}-import"), environment)
         self.outcomes: dict[str, Outcome] = {}
+        self._arguments: Arguments = {}
+        self._changed: Arguments = {}
 
     def apply(self, cases: Sequence[Case], shared: Shared, api: Api) -> None:
         """Create the resources, plan again, and plan their import into an empty state."""
-        prepared, rejected = [], {}
+        import_ids, rejected = {}, {}
         for case in cases:
             fixtures = Fixtures(shared, api, case, self.workspace.folder)
             try:
                 arguments = fixtures.prepare()
+                self._changed[case.address] = fixtures.resolve(case.changed)
             except AssertionError as error:
                 rejected[case.address] = {ERROR: f"in the setup: {error}"}
                 continue
             self.workspace.add(case.address, arguments)
-            prepared.append((case.address, arguments, fixtures.resolve(case.overrides.import_id)))
+            self._arguments[case.address] = arguments
+            import_ids[case.address] = fixtures.resolve(case.overrides.import_id)
         self.outcomes["apply"] = self.workspace.apply() | rejected
         self.outcomes["plan"] = self.workspace.plan()
         state = self.workspace.state()
-        for address, arguments, import_id in prepared:
+        for address, arguments in self._arguments.items():
             if address in state:
-                self._imports.add(address, arguments, import_id or state[address]["id"])
+                self._imports.add(address, arguments, import_ids[address] or state[address]["id"])
         self.outcomes["import"] = self._imports.plan()
+
+    def change(self) -> None:
+        """Apply the second arguments, and then the first again, which removes the attributes that the second added."""
+        changed = self._update("change", self._arguments, self._changed)
+        self._update("change back", changed, self._arguments)
+
+    def _update(self, step: str, before: Arguments, wanted: Arguments) -> Arguments:
+        """Apply new arguments, apart from those that would replace a resource, and plan again. Return those applied."""
+        applied = dict(wanted)
+        for address, arguments in wanted.items():
+            self.workspace.add(address, arguments)
+        replacing, rejected = self.workspace.preview()
+        if rejected:  # one resource's error would stop the plan of all
+            for address in rejected:
+                applied[address] = before[address]
+                self.workspace.add(address, before[address])
+            replacing, errors = self.workspace.preview()
+            assert not errors, errors
+        for address, names in replacing.items():
+            applied[address] = with_kept(before[address], applied[address], names)
+            self.workspace.add(address, applied[address])
+        self.outcomes[step] = self.workspace.apply() | rejected
+        self.outcomes[f"plan after the {step}"] = self.workspace.plan()
+        return applied
 
     def destroy(self) -> None:
         """Delete the objects, and plan with a state that still has them."""

@@ -32,6 +32,7 @@ class Shared:
     """The variables that all cases and servers share."""
 
     closed = "127.0.0.1:1"
+    other_closed = "127.0.0.1:2"
     ldap_dn, ldap_password = MANAGER, PASSWORDS["manager"]
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
@@ -72,6 +73,10 @@ class Shared:
     @property
     def gcp_credentials(self) -> str:
         return gcp_samples.credentials(token_uri=f"https://{self.closed}", private_key_id="first", client_id="1")
+
+    @property
+    def other_gcp_credentials(self) -> str:
+        return gcp_samples.credentials(token_uri=f"https://{self.closed}", private_key_id="second", client_id="1")
 
     @cached_property
     def oidc_url(self) -> str:

@@ -61,40 +61,48 @@ class Workspace:
         }
 
     def apply(self) -> Outcome:
-        errors = self._errors("apply", "-auto-approve")
-        return _unfinished(self._addresses() - self.state().keys(), errors) | errors
+        """Create and update the resources. An error in the plan stops all of them."""
+        events = self._events("apply", "-auto-approve", "-refresh=false")
+        errors = _errors_in(events)
+        has_stopped = errors and not any(event["type"] == "apply_start" for event in events)
+        return _unfinished(self._addresses() - (set() if has_stopped else self.state().keys()), errors) | errors
 
     def destroy(self) -> Outcome:
         """Delete the objects, but keep them in the state, as if someone had deleted them outside Terraform."""
         file = self.folder / "terraform.tfstate"
         state = file.read_bytes()
-        errors = self._errors("destroy", "-auto-approve", "-refresh=false")
+        errors = _errors_in(self._events("destroy", "-auto-approve", "-refresh=false"))
         outcome = _unfinished(self.state(), errors) | errors
         file.write_bytes(state)
         return outcome
 
     def plan(self) -> Outcome:
         """Return the changes that a plan has, apart from imports."""
-        (self.folder / "plan").unlink(missing_ok=True)
-        errors = self._errors("plan", "-out=plan")
-        planned = json.loads(self._run("show", "-json", "plan") or "{}").get("resource_changes", ())
-        changes = {item["address"]: _describe(item["change"]) for item in planned}
+        planned, errors = self._plan()
+        changes = {address: _describe(change) for address, change in planned.items()}
         outcome = _unfinished(self._addresses() - changes.keys(), errors) | changes | errors
         return {address: found for address, found in outcome.items() if found}
+
+    def preview(self) -> tuple[dict[str, set[str]], Outcome]:
+        """Return, by address, the changed arguments that would replace a resource, and the provider's errors."""
+        planned, errors = self._plan("-refresh=false")
+        paths = {address: change.get("replace_paths", ()) for address, change in planned.items()}
+        return {address: {path[0] for path in paths[address]} for address in paths}, errors
+
+    def _plan(self, *options: str) -> tuple[dict[str, Any], Outcome]:
+        """Return each resource's change in Terraform's JSON format, and the errors."""
+        (self.folder / "plan").unlink(missing_ok=True)
+        errors = _errors_in(self._events("plan", "-out=plan", *options))
+        planned = json.loads(self._run("show", "-json", "plan") or "{}").get("resource_changes", ())
+        return {item["address"]: item["change"] for item in planned}, errors
 
     def _addresses(self) -> set[str]:
         return {file.name.removesuffix(_SUFFIX) for file in self.folder.glob(f"*{_SUFFIX}")}
 
-    def _errors(self, *words: str) -> Outcome:
-        """Run a command. Errors that name no resource are under the address ""."""
+    def _events(self, *words: str) -> list[dict[str, Any]]:
+        """Run a command, and return its machine-readable output."""
         # Concurrent requests would make some of Vault's outcomes depend on timing.
-        errors: Outcome = {}
-        for event in map(json.loads, self._run(*words, "-json", "-parallelism=1").splitlines()):
-            if event["@level"] == "error" and (found := event.get("diagnostic")):
-                address = found.get("address") or found.get("range", {}).get("filename", "").removesuffix(_SUFFIX)
-                error = errors.setdefault(address, {ERROR: ""})
-                error[ERROR] += " ".join(f"{found['summary']} {found['detail']}".split()) + " "
-        return errors
+        return [json.loads(line) for line in self._run(*words, "-json", "-parallelism=1").splitlines()]
 
     def _run(self, *words: str) -> str:
         command = [require("terraform"), *words]
@@ -103,6 +111,17 @@ class Workspace:
         )
         assert "panic:" not in ended.stderr, ended.stderr
         return ended.stdout
+
+
+def _errors_in(events: Iterable[Mapping[str, Any]]) -> Outcome:
+    """Return a command's errors. Those that name no resource are under the address ""."""
+    errors: Outcome = {}
+    for event in events:
+        if event["@level"] == "error" and (found := event.get("diagnostic")):
+            address = found.get("address") or found.get("range", {}).get("filename", "").removesuffix(_SUFFIX)
+            error = errors.setdefault(address, {ERROR: ""})
+            error[ERROR] += " ".join(f"{found['summary']} {found['detail']}".split()) + " "
+    return errors
 
 
 def _unfinished(addresses: Iterable[str], errors: Outcome) -> Outcome:
