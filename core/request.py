@@ -123,6 +123,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The HTTP headers that some mount passes through to its binary plugin, with lower-case names."""
     has_final_slash: bool = False
     """The client wrote the path of this write with a final slash (`strict_requests/spellings.py`)."""
+    has_empty_filter: bool = False
+    """The gateway filters this list, and the client wrote an empty value in a filter."""
 
     @property
     def is_retry(self) -> bool:

@@ -141,4 +141,4 @@ orders_restores = _from(FeatureLevel.V0_8)
 # False while a member may run 0.8.0. Remove these with feature level 7.
 
 accepts_final_slashes = _from(FeatureLevel.V0_9)
-"""The leader decodes `Request.has_final_slash`."""
+"""The leader decodes `Request.has_final_slash` and `Request.has_empty_filter`."""

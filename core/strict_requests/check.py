@@ -73,13 +73,14 @@ class DoubtReporter:
         return replace(response, doubt=doubt.text)
 
     async def _for_other_members(self, request: Request) -> Request:
-        """Return the request in a form that every member can decode. Below level 8, nothing rejects the slash."""
-        if not request.has_final_slash or self.in_worker:  # a worker passes requests only to its own main process
+        """Return the request in a form that every member can decode. Below level 8, nothing rejects a spelling."""
+        is_marked = request.has_final_slash or request.has_empty_filter
+        if not is_marked or self.in_worker:  # a worker passes requests only to its own main process
             return request
         with suppress(HoldfastError):
             if compatibility.accepts_final_slashes(await self.transaction().feature_level()):
                 return request
-        return replace(request, has_final_slash=False)
+        return replace(request, has_final_slash=False, has_empty_filter=False)
 
 
 async def _examine(router: Router, txn: Transaction, request: Request) -> Doubt | None:

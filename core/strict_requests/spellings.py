@@ -34,6 +34,7 @@ class Spelling(enum.StrEnum):
     INHERITING_ACCESS_KEY = "inheriting_access_key"
     EMPTY_PATHS_FILTER = "empty_paths_filter"
     EMPTY_NOTIFICATION_FILTER = "empty_notification_filter"
+    EMPTY_AWS_FILTER = "empty_aws_filter"
 
 
 class Doubt(NamedTuple):
@@ -55,18 +56,21 @@ class Doubt(NamedTuple):
 def may_be_doubtful(request: Request) -> bool:
     """Return False if `find_doubt` finds nothing, wherever the request leads. This is cheap."""
     if request.operation not in _WRITES:
-        return False
+        return request.has_empty_filter
     return request.has_final_slash or _HAS_DOUBTFUL_PARAMETERS.search(request.path) is not None
 
 
 def find_doubt(
     request: Request, found: MatchedPath, data: Mapping[str, Any], narrower: MatchedPath | None
 ) -> Doubt | None:
-    """Return the doubtful spelling of a write, if it has one.
+    """Return the doubtful spelling of a request, if it has one.
 
     data: its parsed parameters.
     narrower: the route that has one more segment, and captures it, if there is such a route.
     """
+    if request.has_empty_filter:
+        problem = "a filter has an empty value, which can select every secret"
+        return Doubt(Spelling.EMPTY_AWS_FILTER, "Filters", problem, "remove the value, or omit the filter")
     endpoint = found.endpoint
     if request.has_final_slash:
         # Holdfast's own clients use gRPC, and nothing may stop their revocations.

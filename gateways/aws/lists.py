@@ -170,7 +170,8 @@ async def _page(
 async def _send_list(account: Account, filters: Filters, **parameters: Any) -> dict[str, Any]:
     """List secrets. The engine skips those that a name filter excludes, without reading their records."""
     options = {"details": True, "recursive": True, "filtered": True, "prefixes": _path_prefixes(filters)}
-    return await account.send(Operation.LIST, "metadata", options | parameters)
+    has_empty_filter = any(not value.removeprefix("!").strip() for filter_ in filters for value in filter_.values)
+    return await account.send(Operation.LIST, "metadata", options | parameters, has_empty_filter=has_empty_filter)
 
 
 def _path_prefixes(filters: Filters) -> list[str] | None:

@@ -70,6 +70,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     unique_name: bool = False
     plugin_headers: tuple[tuple[str, str], ...] = ()
     has_final_slash: bool = False
+    has_empty_filter: bool = False
     unverified: bool = False
     """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
 
