@@ -170,7 +170,7 @@ def is_enforceable(statement: Mapping[str, Any]) -> bool:
 def _check_denial(statement: Mapping[str, Any]) -> None:
     """Raise InvalidArgument if a Deny statement names an unsupported principal or action."""
     for principal in _principals(statement):
-        if _parse_principal(principal) is None:
+        if _parse_principal(principal.rstrip()) is None:  # "role/ " names no role
             raise _malformed('can deny access only to users, roles, accounts or "*"')
     for pattern in _as_string_list(statement.get("Action", [])):
         if not any(_action_matches(action, pattern) for action in AWS_ACTIONS.values()):

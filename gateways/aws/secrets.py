@@ -190,6 +190,8 @@ def _key_settings(account: Account, kms_key_id: str | None) -> dict[str, str]:
     """Return the settings for a `KmsKeyId`: the transit key and, unless it is the key's ARN, the id as given."""
     if kms_key_id is None:
         return {}
+    if kms_key_id and not kms_key_id.rpartition("/")[2].strip():  # as from "alias/$KEY"
+        raise aws_error(INVALID_PARAMETER, 'KmsKeyId has no key name: add it, or send "" to use no key')
     if account.places.is_ambiguous(kms_key_id):
         account.warn(
             "only the last segment of KmsKeyId selects the transit key, so other aliases may share that key: map the"

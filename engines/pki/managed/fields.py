@@ -27,6 +27,7 @@ from holdfast.engines.pki.managed.model import (
     Policy,
     Version,
 )
+from holdfast.engines.pki.x509_builder import usages
 from holdfast.proto.errors import InvalidArgument
 
 MONTHS_MAX = 1200
@@ -130,10 +131,20 @@ def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
     policy: Policy = msgspec.structs.replace(before or Policy(), **changes)
     if not policy.subject and not policy.alt_names:
         raise InvalidArgument("subject is missing: send one, such as CN=www.example.com", field="subject")
+    if data["key_usage"] and policy.issuer == SELF and not known_usages(policy):
+        raise InvalidArgument(
+            "key_usage has no known usage, so the certificate would allow all: use names such as digitalSignature",
+            field="key_usage",
+        )
     keys.resolve_key_bits(policy.key_type, policy.key_bits)
     if policy.hsm and data["exportable"]:
         raise InvalidArgument("a key in the HSM cannot be exportable", field="exportable")
     return msgspec.structs.replace(policy, exportable=False) if policy.hsm else policy
+
+
+def known_usages(policy: Policy) -> tuple[str, ...]:
+    """Return the key usages that a self-signed certificate gets. Unknown names are ignored."""
+    return usages(name.replace("nonRepudiation", "contentCommitment") for name in policy.key_usage)
 
 
 def certificate_to_response(name: str, managed: ManagedCertificate, rules: Rules) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from holdfast.engines.pki.effects import ISSUE
 from holdfast.engines.pki.issuance import issuance_steps as signing
 from holdfast.engines.pki.issuance import issue_sign as issuing
 from holdfast.engines.pki.issuance import name_validation as names
+from holdfast.engines.pki.managed.fields import known_usages
 from holdfast.engines.pki.managed.model import (
     SELF,
     UNKNOWN,
@@ -266,7 +267,7 @@ def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = 
         serial=serial,
         not_before=now - 30,
         not_after=int(not_after.timestamp()),
-        key_usage=certificates.usages(name.replace("nonRepudiation", "contentCommitment") for name in policy.key_usage),
+        key_usage=known_usages(policy),
         purposes=policy.purposes,
         constraints=True,
     )

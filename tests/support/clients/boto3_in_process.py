@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import boto3
-from botocore.awsrequest import AWSPreparedRequest, AWSResponse
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSPreparedRequest, AWSRequest, AWSResponse
 from botocore.config import Config
+from botocore.credentials import Credentials
 from support.node.core_node import CoreNode
 from support.node.gateway import Meter
 
@@ -18,6 +21,12 @@ from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.common.interceptor import Interceptor
 
 _NOWHERE = "http://127.0.0.1:9"
+
+
+class JsonResponse(NamedTuple):
+    status: int
+    headers: Mapping[str, str]
+    body: dict[str, Any]
 
 
 class _Body:
@@ -36,17 +45,8 @@ async def boto3_client(
     secondary: the cluster's replication role. region: the region to sign for; by default, the node's.
     """
     made = await node.ask("update", "auth/token/access-key", {"policies": [policy]})
-    interceptor = Interceptor(meter=Meter(), runtime=node.runtime)
     places = places or AwsConfig()
-    gateway = AwsGateway(
-        interceptor,
-        node.core.handle,
-        node.core.authenticate,
-        node.core.signer,
-        places,
-        node.runtime.now,
-        lambda: secondary,
-    )
+    gateway = _build_gateway(node, places, secondary=secondary)
     loop = asyncio.get_running_loop()
     client = boto3.session.Session(
         made["access_key_id"], made["secret_access_key"], region_name=region or places.region
@@ -63,6 +63,35 @@ async def boto3_client(
         return found
 
     return call
+
+
+async def json_client(node: CoreNode, policy: str = "root") -> Callable[[str, Any], Awaitable[JsonResponse]]:
+    """Calls operations by their names in AWS, with bodies that boto3 would refuse to send."""
+    key = await node.ask("update", "auth/token/access-key", {"policies": [policy]})
+    places = AwsConfig()
+    signer = SigV4Auth(Credentials(key["access_key_id"], key["secret_access_key"]), "secretsmanager", places.region)
+    gateway = _build_gateway(node, places, secondary=False)
+
+    async def call(operation: str, body: Any) -> JsonResponse:
+        headers = {"X-Amz-Target": f"secretsmanager.{operation}", "Content-Type": "application/x-amz-json-1.1"}
+        request = AWSRequest("POST", _NOWHERE, headers, json.dumps(body).encode())
+        signer.add_auth(request)
+        status, response_headers, content = await _answer(gateway, request.prepare())
+        return JsonResponse(status, response_headers, json.loads(content or b"{}"))
+
+    return call
+
+
+def _build_gateway(node: CoreNode, places: AwsConfig, *, secondary: bool) -> AwsGateway:
+    return AwsGateway(
+        Interceptor(meter=Meter(), runtime=node.runtime),
+        node.core.handle,
+        node.core.authenticate,
+        node.core.signer,
+        places,
+        node.runtime.now,
+        lambda: secondary,
+    )
 
 
 async def _answer(gateway: AwsGateway, request: AWSPreparedRequest) -> tuple[int, Mapping[str, str], bytes]:
