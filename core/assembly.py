@@ -148,7 +148,7 @@ def build_router(
             *system_mounts(engines, plugins.methods, batch, unmounter, list_api_addresses),
             *password_mounts(),
             *policy_import_mounts(),
-            *policy_mounts(policies, batch, router.find),
+            *policy_mounts(policies, batch, router.find, transaction),
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
             *namespace_mounts(unmounter),

@@ -48,7 +48,13 @@ from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
-from holdfast.core.policy.lint import overridden_subscriptions, short_kv_paths, unmatchable_rules, weak_restrictions
+from holdfast.core.policy.lint import (
+    listable_denied_folders,
+    overridden_subscriptions,
+    short_kv_paths,
+    unmatchable_rules,
+    weak_restrictions,
+)
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
@@ -108,12 +114,20 @@ _LEGACY_EFFECTS = (
 FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
 
 
-def policy_mounts(policies: StoredPolicies, batch: BatchTokens, find: FindPath | None = None) -> Sequence[SystemMount]:
-    """Return the system mounts for managing and evaluating ACL policies. find: `Router.find`."""
+def policy_mounts(
+    policies: StoredPolicies,
+    batch: BatchTokens,
+    find: FindPath | None = None,
+    transaction: Callable[[], Transaction] | None = None,
+) -> Sequence[SystemMount]:
+    """Return the system mounts for managing and evaluating ACL policies.
+
+    find: `Router.find`. transaction: reads the cluster's settings, for the warnings of a write.
+    """
     queries = _CapabilityQueries(policies, batch, find)
     return [
-        SystemMount("sys/policies/acl/", _Policies(policies), Scope.shared),
-        SystemMount("sys/policy/", _Policies(policies, _LEGACY_EFFECTS), Scope.shared),
+        SystemMount("sys/policies/acl/", _Policies(policies, transaction), Scope.shared),
+        SystemMount("sys/policy/", _Policies(policies, transaction, _LEGACY_EFFECTS), Scope.shared),
         *map(_single_path_mount, queries.paths()),
     ]
 
@@ -132,8 +146,11 @@ class _Policies:
     help = "ACL policies, which define what tokens may do."
     sole_routes = ("", "{name...}")
 
-    def __init__(self, policies: StoredPolicies, effects: Sequence[Effect] = ()) -> None:
+    def __init__(
+        self, policies: StoredPolicies, transaction: Callable[[], Transaction] | None, effects: Sequence[Effect] = ()
+    ) -> None:
         self._policies = policies
+        self._transaction = transaction
         self._effects = effects
 
     def paths(self) -> Sequence[PathSpec]:
@@ -183,6 +200,8 @@ class _Policies:
         if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
             find = partial(find_kv_path, await mount_table_in(view))
             unused += islice(short_kv_paths(rules, accessors, find), _PROBLEMS_MAX)
+            if self._transaction is not None and (await read_setting(self._transaction())).loosens_policies:
+                unused += islice(listable_denied_folders(rules).values(), _PROBLEMS_MAX)
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:

@@ -8,16 +8,24 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterator, Sequence
 from itertools import islice
 
+from holdfast.common.blank_lists import is_blank_list
+from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
 from holdfast.common.kv_paths import KvPath
 from holdfast.core.mounts.kv_paths import NOT_KV_PREFIXES
+from holdfast.core.policy.acl import AccessRequest, Acl
+from holdfast.core.policy.effects import NOT_GRANTING
 from holdfast.core.policy.patterns import intersect, priority
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import UNKNOWN, Directive
+from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
 
 _PAIRS_MAX = 2000
 """The number of pairs of rules that are compared, on the event loop."""
+
+_FOLDERS_MAX = 50
+"""The number of denied folders whose list is evaluated, on the event loop."""
 
 
 def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Iterator[str]:
@@ -83,6 +91,18 @@ def weak_restrictions(rules: Sequence[Rule]) -> Iterator[str]:
             )
 
 
+def empty_restrictions(rules: Sequence[Rule]) -> Iterator[str]:
+    """Yield a message for each restriction that has an empty value, as a template leaves it for an unset variable."""
+    for rule in rules:
+        yield from (f"line {rule.line}: {key} {EMPTY_SETTING}" for key in rule.empty_keys)
+        if any(map(is_blank_list, rule.pattern.split("/"))):
+            yield f"line {rule.line}: a segment of the path {EMPTY_SETTING}"
+        if any(map(is_empty_setting, rule.denied)):
+            yield f"line {rule.line}: a name in denied_parameters {EMPTY_SETTING}"
+        if any(values and all(map(is_empty_setting, values)) for values in rule.denied.values()):
+            yield f"line {rule.line}: denied_parameters denies only an empty value: use [] to deny every value"
+
+
 def overridden_subscriptions(rules: Sequence[Rule]) -> dict[int, str]:
     """Return a message, by line, for each rule that allows reads but withholds the events that another rule grants."""
     granting = {rule.pattern: rule.line for rule in rules if Capability.SUBSCRIBE in rule.capabilities}
@@ -99,6 +119,31 @@ def overridden_subscriptions(rules: Sequence[Rule]) -> dict[int, str]:
         for rule, pattern in islice(pairs, _PAIRS_MAX)
         if intersect(rule.pattern, pattern) and priority(rule.pattern) > priority(pattern)
     }
+
+
+def listable_denied_folders(rules: Sequence[Rule]) -> dict[int, str]:
+    """Return a message, by line, for each deny rule on a folder whose list Vault's precedence lets another rule grant.
+
+    That precedence applies in Vault mode without `strict_rules`.
+    """
+    denials = [rule for rule in rules if Capability.DENY in rule.capabilities and rule.pattern.endswith("/*")]
+    if not denials:
+        return {}
+    acl = Acl({"": rules})
+    shapes = tuple(source.rule.template and source.rule.template.shape for source in acl.unfilled)
+    loose, strict = (Acl.union([acl], vault_mode=True, strict=is_strict).filled(shapes) for is_strict in (False, True))
+    messages = {}
+    for rule in denials[:_FOLDERS_MAX]:
+        shape = rule.pattern if rule.template is None else rule.template.shape
+        access = AccessRequest(shape.removesuffix("*").replace("+", "x"), Operation.LIST)
+        decision = loose.decide(access)
+        if decision.deciding and decision.reason not in NOT_GRANTING and strict.decide(access).reason in NOT_GRANTING:
+            messages[rule.line] = (
+                f"line {rule.line}: the rule does not hide the names in its folder, because in Vault mode line"
+                f' {decision.deciding.sources[0].rule.line} decides that list: also deny the path without "/*", or'
+                " turn on strict_rules"
+            )
+    return messages
 
 
 def _is_possible_path(pattern: str) -> bool:

@@ -18,9 +18,16 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.lint import overridden_subscriptions, short_kv_paths, unmatchable_rules, weak_restrictions
+from holdfast.core.policy.lint import (
+    listable_denied_folders,
+    overridden_subscriptions,
+    short_kv_paths,
+    unmatchable_rules,
+    weak_restrictions,
+)
 from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import StoredPolicies, list_level_requirements
+from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
@@ -58,7 +65,9 @@ async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: Storage
         assert isinstance(view, Transaction)
         accessors = {mount.accessor for mount in (await mount_table(view, ctx.scope)).mounts.values()}
         kv_paths = {rule.pattern: await locate_kv_path(view, ctx.scope, rule.pattern) async for rule in paced(rules)}
-        problems = await ctx.compute(partial(_check, text, rules, accessors, kv_paths, await view.feature_level()))
+        is_loose = (await read_setting(view)).loosens_policies
+        check = partial(_check, text, rules, accessors, kv_paths, await view.feature_level(), is_loose=is_loose)
+        problems = await ctx.compute(check)
     return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
 
 
@@ -68,6 +77,8 @@ def _check(
     accessors: Container[str],
     kv_paths: Mapping[str, KvPath | None],
     level: FeatureLevel,
+    *,
+    is_loose: bool,
 ) -> list[dict[str, Any]]:
     if not text.strip():
         return [_describe("error", 0, "the policy is empty")]
@@ -79,7 +90,8 @@ def _check(
         for rule in rules
         for warning in _find_warnings(rule, accessors, kv_paths)
     )
-    overridden = (_describe("warning", line, warning) for line, warning in overridden_subscriptions(rules).items())
+    by_line = overridden_subscriptions(rules) | (listable_denied_folders(rules) if is_loose else {})
+    overridden = (_describe("warning", line, warning) for line, warning in by_line.items())
     problems = (*islice(errors, PROBLEMS_MAX), *islice(chain(warnings, overridden), PROBLEMS_MAX))
     return sorted(problems, key=lambda item: item["line"])
 
