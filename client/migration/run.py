@@ -5,12 +5,13 @@ Verification lists and reads the source again, so that it detects changes made d
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
+from typing import Any
 
 from holdfast.client.migration.model import Document, Inventory, Item, Source
 from holdfast.client.migration.snapshot.report import Finding, Severity
@@ -70,9 +71,8 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     resumes from there.
     """
     inventory = source.inventory()
-    if inventory.whole and not target.is_in_vault_mode():
-        advice = "policies grant what they grant in Vault only in Vault mode: run `holdfast operator vault-mode enable`"
-        inventory.leave_out("sys/config/vault-mode", advice)
+    if inventory.whole:
+        _report_policy_rules(inventory, target.read_vault_mode())
     copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.denied]
     granted = list(_granted_extras(target, inventory))
     copied += _documents(target, inventory, granted)
@@ -128,6 +128,21 @@ def _withhold(target: Target, document: Document, causes: Sequence[str]) -> tupl
     if target.has(document):
         note += "; the target already has it, and it is usable there without that restriction"
     return Outcome.WITHHELD, note
+
+
+def _report_policy_rules(inventory: Inventory, mode: Mapping[str, Any]) -> None:
+    """Name the settings with which the target's policies would not grant what they grant in the source."""
+    path = "sys/config/vault-mode"
+    if not mode.get("enabled"):
+        advice = "policies grant what they grant in Vault only in Vault mode: run `holdfast operator vault-mode enable`"
+        inventory.leave_out(path, advice)
+    if mode and bool(mode.get("strict_rules")) != inventory.has_strict_rules:
+        state, effect, wanted = ("off", "more", "true") if inventory.has_strict_rules else ("on", "less", "false")
+        inventory.leave_out(
+            path,
+            f"strict_rules is {state}, so in Vault mode lists and templates can grant {effect} than in the source: run"
+            f" `holdfast write {path} enabled=true strict_rules={wanted}`",
+        )
 
 
 def _granted_extras(target: Target, inventory: Inventory) -> Iterator[tuple[Entry, Sequence[str]]]:

@@ -113,12 +113,12 @@ class Target:
         """Return whether the target has an object at a document's path."""
         return self._read_document(document) is not None
 
-    def is_in_vault_mode(self) -> bool:
-        """Return whether the cluster is known to be in Vault mode."""
+    def read_vault_mode(self) -> Mapping[str, Any]:
+        """Return the cluster's setting of Vault mode; empty if it is unknown."""
         try:
-            return bool((self._store.read("sys/config/vault-mode") or {}).get("enabled"))
+            return self._store.read("sys/config/vault-mode") or {}
         except HoldfastError:  # an earlier release, a namespace, or a token without access
-            return False
+            return {}
 
     def extra_keys(self, listing: Listing) -> list[str]:
         """Return the keys of a collection that only the target has."""

@@ -28,7 +28,8 @@ from holdfast.client.migration.selection import Selection
 from holdfast.client.migration.snapshot.fields import parse_time
 from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.client.migration.verification.stores import VaultStore
-from holdfast.proto.errors import NotFound, PermissionDenied
+from holdfast.common.migration import versions
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 
 
 @dataclass(frozen=True)
@@ -43,6 +44,7 @@ class VaultSource:
     """A `Source` for Vault's HTTP API. `selection` says what to copy and where to."""
 
     def __init__(self, api: JsonApi, selection: Selection) -> None:
+        self._http = api
         self._api = VaultStore(api)
         self._selection = selection
         self._mounts: dict[str, _Mount] = {}
@@ -60,6 +62,7 @@ class VaultSource:
                     self._add_mount(namespace, path, mount, contents)
         if whole:
             vault_access.read(self._api, namespaces, contents)
+            contents.has_strict_rules = self._has_strict_rules()
         contents.left_out += [
             Finding(
                 Severity.LEFT_OUT, document.kind, document.name, "it is excluded, so the target does not enforce it"
@@ -71,6 +74,16 @@ class VaultSource:
             document for document in contents.documents if not self._selection.excludes(document.name)
         ]
         return contents
+
+    def _has_strict_rules(self) -> bool:
+        """Return whether the source is known to be OpenBao, or Holdfast with OpenBao's rules."""
+        with suppress(HoldfastError):
+            status, health = self._http.get("/v1/sys/health?standbyok=true&perfstandbyok=true")
+            if status == 200 and "+holdfast." in str(health.get("version")):
+                mode = self._api.require("sys/config/vault-mode")
+                return bool(mode.get("strict_rules") or not mode["enabled"])
+            return status == 200 and versions.Version.from_health(health).product == versions.OPENBAO
+        return False
 
     def _add_mount(self, namespace: str, path: str, mount: Mapping[str, Any], contents: Inventory) -> None:
         """Add a mount's contents to the inventory."""

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from cryptography import x509
@@ -25,6 +26,7 @@ from holdfast.client.migration.target import Target
 from holdfast.client.migration.vault import VaultSource
 from holdfast.client.migration.vault_objects import to_document
 from holdfast.common.default_policy import DEFAULT_TEXT
+from holdfast.common.migration.versions import OPENBAO, Version
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 PAGE = Path(__file__).parents[4] / "docs/reference/migration-api.md"
@@ -111,6 +113,7 @@ def test_all_secrets_are_copied_with_version_history(moving: Holdfast, vault: Va
     assert "Everything that was copied is verified" in report
     assert "the target matches the source" not in report
     assert "holdfast operator vault-mode enable" in report
+    assert "strict_rules" not in report
     assert "totp/: the engine totp is not copied" in report
     assert "vault write transit/keys/closed/config exportable=true" in report
     assert "write auth/userpass/users/NAME password=-" in report
@@ -171,6 +174,23 @@ def outcomes(report: dict[str, Any]) -> dict[str, str]:
     """Return the outcomes other than `same` and `copied`, by name."""
     entries = report["entries"] + report["only_in_target"] + report["unverified"]
     return {entry["name"]: entry["outcome"] for entry in entries if entry["outcome"] not in ("same", "copied")}
+
+
+@pytest.mark.parametrize("strict_rules", [False, True])
+def test_report_names_strict_rules_if_the_source_has_other_rules(
+    running: Running, moving: Holdfast, empty_vault: VaultServer, strict_rules: bool
+) -> None:
+    advice = f"enabled=true strict_rules={str(not strict_rules).lower()}"
+    with running.client() as client:
+        before = {"strict_rules": False, **client.logical.read("sys/config/vault-mode").data}
+        client.logical.write("sys/config/vault-mode", {"enabled": True, "strict_rules": strict_rules})
+        try:
+            from_vault = moving("migrate vault -dry-run", **empty_vault.environment)
+            with mock.patch.object(Version, "from_health", return_value=Version((2, 6), OPENBAO)):
+                from_openbao = moving("migrate vault -dry-run", **empty_vault.environment)
+        finally:
+            client.logical.write("sys/config/vault-mode", before)
+    assert (advice in from_vault, advice in from_openbao) == (strict_rules, not strict_rules)
 
 
 def test_restrictions_and_roles_are_copied(running: Running, moving: Holdfast, empty_vault: VaultServer) -> None:

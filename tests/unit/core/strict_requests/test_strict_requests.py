@@ -79,6 +79,18 @@ async def test_setting_applies_in_namespaces_which_cannot_change_it() -> None:
             await node.ask("update", path, namespace=namespace)
 
 
+@pytest.mark.parametrize("source", [{}, {"strict_rules": True}], ids=["Vault", "OpenBao"])
+async def test_import_keeps_the_setting_and_takes_the_policy_rules_of_its_source(source: dict[str, bool]) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("delete", "sys/mounts/secret")
+    await node.ask("update", PATH, {"enabled": True})
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True, "strict_rules": not source})
+    await node.ask("update", "sys/import/begin", {"digest": "a" * 64, **source})
+    await node.ask("update", "sys/import/finish", {"digest": "a" * 64})
+    assert await node.ask("read", PATH) == {"enabled": True}
+    assert await node.ask("read", "sys/config/vault-mode") == {"enabled": True, **source}
+
+
 async def test_cached_decision_does_not_let_a_doubtful_request_pass() -> None:
     node = await strict_node()
     await node.ask("update", "sys/policies/acl/app", {"policy": 'path "auth/token/*" { capabilities = ["update"] }'})
