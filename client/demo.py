@@ -46,14 +46,16 @@ DRAWS = 4
     help="Directory of the cluster's files.",
 )
 @click.option("--vault-mode", is_flag=True, help="Create the cluster in Vault mode. An existing one is not changed.")
-def main(nodes: int, directory: Path, *, vault_mode: bool = False) -> None:
+@click.option("--strict-rules", is_flag=True, help="Likewise, with strict_rules.")
+@click.option("--strict-requests", is_flag=True, help="Likewise, with strict_requests.")
+def main(nodes: int, directory: Path, **settings: bool) -> None:
     """Start a demo cluster on loopback and show its state until Ctrl-C.
 
     Example: python -m holdfast.client.demo --nodes 5
     """
     signal.signal(signal.SIGTERM, _interrupt)
     try:
-        with _cluster(directory, nodes, vault_mode=vault_mode) as cluster:
+        with _cluster(directory, nodes, **settings) as cluster:
             demo = Demo(cluster)
             with contextlib.suppress(KeyboardInterrupt):
                 demo.bring_up()
@@ -69,7 +71,7 @@ def main(nodes: int, directory: Path, *, vault_mode: bool = False) -> None:
 
 
 @contextlib.contextmanager
-def _cluster(directory: Path, nodes: int, *, vault_mode: bool) -> Iterator[LocalCluster]:
+def _cluster(directory: Path, nodes: int, **settings: bool) -> Iterator[LocalCluster]:
     if LocalCluster.exists(directory):
         cluster = LocalCluster.open(directory)
         if port := next(filter(None, (node.taken_port() for node in cluster.nodes)), None):
@@ -84,17 +86,20 @@ def _cluster(directory: Path, nodes: int, *, vault_mode: bool) -> Iterator[Local
             yield cluster
         return
     print(f"creating a demonstration cluster of {nodes} nodes in {directory}/ (certificates, configurations)")
-    with new_cluster(directory, nodes, _ports(nodes), vault_mode=vault_mode) as cluster:
+    with new_cluster(directory, nodes, _ports(nodes), **settings) as cluster:
         yield cluster
 
 
-def new_cluster(directory: Path, nodes: int, ports: Sequence[int], *, vault_mode: bool = False) -> LocalCluster:
-    """Create and start a cluster, retrying with other ports if another program takes one first."""
+def new_cluster(directory: Path, nodes: int, ports: Sequence[int], **settings: bool) -> LocalCluster:
+    """Create and start a cluster, retrying with other ports if another program takes one first.
+
+    settings: which settings of node.yaml to turn on.
+    """
+    lines = "".join(f"{name}: true\n" for name, is_on in settings.items() if is_on)
     for draw in range(DRAWS):
         cluster = LocalCluster.create(directory, nodes, ports=ports if draw == 0 else ())
-        if vault_mode:
-            for node in cluster.nodes:
-                node.config_file.write_text(node.config_file.read_text() + "vault_mode: true\n")
+        for node in cluster.nodes:
+            node.config_file.write_text(node.config_file.read_text() + lines)
         cluster.start()
         try:
             cluster.wait_listening(STARTUP_S, metrics=True)

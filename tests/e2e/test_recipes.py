@@ -26,7 +26,7 @@ from support.inputs.client_certificates import Authority
 from support.manual.administrator import expire_login, log_in
 from support.manual.page_shell import PageShell
 from support.manual.recipes import RECIPES, Recipe
-from support.processes.running import Running, eventually, own_cluster, reset_cluster
+from support.processes.running import Running, configured, eventually, own_cluster, reset_cluster
 from support.pytest_plugins.prerequisites import ROOT, require
 from support.servers.oidc_provider import CLIENT_SECRET, followed, oidc_provider
 from support.servers.postgres import postgres
@@ -41,7 +41,7 @@ SECRET = "secret/data/shop/db"
 TESTED_ELSEWHERE = {"docker": "tests/pods"}
 """The recipes that need another environment, with the directory of their tests."""
 
-running = own_cluster(1)
+running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
 
 
 def page(name: str) -> pytest.MarkDecorator:

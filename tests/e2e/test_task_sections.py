@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.manual.administrator import DISPLAY_NAME, log_in
 from support.manual.page_shell import PageShell
-from support.processes.running import Running, own_cluster, reset_cluster
+from support.processes.running import Running, configured, own_cluster, reset_cluster
 from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.client import Client, errors
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.vault_mode(True), pytest.mark.requir
 DOCS = ROOT / "docs"
 _BLOCK = re.compile(r"<!-- try: task -->\n```\w+\n(.*?)```", re.DOTALL)
 
-running = own_cluster(1)
+running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
 
 
 @pytest.fixture

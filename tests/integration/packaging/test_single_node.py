@@ -83,6 +83,7 @@ def test_concurrent_runs_leave_one_private_configuration(prepared: Path) -> None
     assert {stat.S_IMODE(path.stat().st_mode) for path in (prepared, prepared / "tls")} == {0o755}
     config = load(prepared / "node.yaml")
     assert (config.api.bind, config.cluster.bind, config.vault_mode) == ("127.0.0.1:8200", "127.0.0.1:8201", True)
+    assert (config.strict_rules, config.strict_requests) == (True, True)
 
 
 @pytest.mark.parametrize("host", ["hostname=localhost", "hostname=holdfast", "ip=127.0.0.1", "ip=::1"])
