@@ -142,7 +142,7 @@ resources:
     mount: auth/approle
     values: {path: auth/$name/, rate: 100000, group_by: null, secondary_rate: null, inheritable: false}
     changes: {rate: 200000}
-    fixed: [role]  # it needs the path, whose change replaces the quota
+    fixed: [role, inheritable]  # they need the path, whose change replaces the quota
   raft_autopilot:
     values: {dead_server_last_contact_threshold: 1h0m0s, last_contact_threshold: 20s, server_stabilization_time: 20s,
              max_trailing_logs: 500, disable_upgrade_migration: null}
@@ -264,6 +264,7 @@ resources:
       custom_endpoint: {api: http://$closed, compute: http://$closed, crm: http://$closed, iam: http://$closed}
     alternatives:
       hosts: {custom_endpoint: {api: localhost, compute: $closed, crm: "https://localhost", iam: https://$closed}}
+    bound_credential: credentials
     changes:
       credentials: $other_gcp_credentials
       gce_alias: role_id
@@ -327,6 +328,7 @@ resources:
       <<: *tuned
       urls: {url: "ldaps://localhost,ldap://$closed"}
     changes: {url: ldaps://$other_closed, dereference_aliases: never, tls_min_version: tls13, userattr: uid}
+    bound_credential: bindpass
   ldap_auth_backend_group: {mount: auth/ldap, values: {groupname: Ops}}
   ldap_auth_backend_user: {mount: auth/ldap}
 
@@ -429,7 +431,10 @@ resources:
     needs: *gcp
     values: {secret_type: access_token, binding: *binding}
   generic_secret: {mount: kv-v2, values: {path: $name/db, disable_read: false}}
-  kubernetes_secret_backend: {needs: {kubernetes_host: https://$closed}, changes: {kubernetes_host: https://localhost}}
+  kubernetes_secret_backend:
+    needs: {kubernetes_host: https://$closed}
+    changes: {kubernetes_host: https://localhost}
+    bound_credential: service_account_jwt
   kubernetes_secret_backend_role:
     mount: kubernetes
     needs: {allowed_kubernetes_namespaces: [two, One], service_account_name: app}
@@ -446,11 +451,12 @@ resources:
     mount: kv-v2
     needs: {data_json: '{"password":"one"}'}
     values: {cas: 0, disable_read: false, custom_metadata: {delete_version_after: 86400}}
-    changes: {cas: 1, data_json: '{"password":"two"}', custom_metadata: {delete_version_after: 172800}}
+    changes: {options: {cas: "1"}, data_json: '{"password":"two"}', custom_metadata: {delete_version_after: 172800}}
   ldap_secret_backend:
     needs: {bindpass: secret}
     values: {url: ldap://$closed, schema: ad, credential_type: null, userdn: *people}
     changes: {url: "ldaps://localhost,ldap://$other_closed", bindpass: other, schema: openldap}
+    fixed: [client_tls_cert, client_tls_key]  # the provider never removes them, which only Holdfast's read shows
   ldap_secret_backend_dynamic_role:
     mount: ldap
     values:

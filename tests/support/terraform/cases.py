@@ -33,7 +33,9 @@ class Overrides(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     Without an entry, a generated value gets a second one, and a value from these overrides is kept.
     """
     fixed: list[str] = []
-    """The attributes that Vault or the provider refuses to change. A change neither adds nor alters them."""
+    """The attributes that Vault or the provider cannot change. A change neither adds nor alters them."""
+    bound_credential: str = ""
+    """The credential that Holdfast needs again when the address changes, so that it refuses to remove both at once."""
     import_id: str = ""
     """The ID for an import, if it is not the attribute `id`."""
     credentials: list[str] = []

@@ -18,7 +18,9 @@ Arguments = dict[str, dict[str, Any]]
 
 _APPLYING = ("apply", "change")
 """The steps that Vault must accept. It may refuse to undo a change."""
-_NEEDING_VAULT = ("import", "plan after the change back")
+_UNDO = "change back"
+_UNDOING = (_UNDO, f"plan after the {_UNDO}")
+_NEEDING_VAULT = ("import", f"plan after the {_UNDO}")
 """The steps whose plans have changes that are the provider's fault. It does not send most removed attributes."""
 _AFTER_DELETION = "plan after a deletion outside Terraform"
 
@@ -41,17 +43,27 @@ def compare(cases: Sequence[Case], folder: Path) -> Iterator[str]:
             on_holdfast.destroy()
         migrated = _plan_after_import(vault, snapshot, folder / "migrated")
     for case in cases:
-        for step, outcome in on_holdfast.outcomes.items():
-            if step in _APPLYING and (mistake := on_vault.outcomes[step].get(case.address)):
-                yield f"{case.address}: {step}: the case is wrong, because Vault rejects it: {mistake[ERROR]:.600}"
-                break
-            if step == _AFTER_DELETION:
-                yield from _other_recovery(case, step, outcome, on_vault.outcomes[step])
-            elif step not in _NEEDING_VAULT or not case.overrides.without_vault:
-                yield from _worse(case, step, outcome, on_vault.outcomes[step])
-            if step in _APPLYING and case.address in outcome:
-                break
+        yield from _compare_steps(case, on_holdfast.outcomes, on_vault.outcomes)
         yield from _worse(case, "plan after a snapshot import", migrated, on_vault.outcomes["plan"])
+
+
+def _compare_steps(case: Case, holdfast: Mapping[str, Outcome], vault: Mapping[str, Outcome]) -> Iterator[str]:
+    """Describe the failures of one case. holdfast, vault: the outcomes by step."""
+    refusal = f"{case.overrides.bound_credential} is missing: send it whenever"
+    error = holdfast[_UNDO].get(case.address, {}).get(ERROR, "")
+    is_refused = bool(case.overrides.bound_credential) and case.label == "required" and refusal in error
+    skipped = {*(_NEEDING_VAULT if case.overrides.without_vault else ()), *(_UNDOING if is_refused else ())}
+    for step, outcome in holdfast.items():
+        if step in _APPLYING and (mistake := vault[step].get(case.address)):
+            yield f"{case.address}: {step}: the case is wrong, because Vault rejects it: {mistake[ERROR]:.600}"
+            return
+        if step == _AFTER_DELETION:
+            has_diverged = bool(error) != (case.address in vault[_UNDO])
+            yield from _other_recovery(case, step, outcome, vault[step], has_diverged=has_diverged)
+        elif step not in skipped:
+            yield from _worse(case, step, outcome, vault[step])
+        if step in _APPLYING and case.address in outcome:
+            return
 
 
 class _Run:
@@ -89,7 +101,7 @@ class _Run:
     def change(self) -> None:
         """Apply the second arguments, and then the first again, which removes the attributes that the second added."""
         changed = self._update("change", self._arguments, self._changed)
-        self._update("change back", changed, self._arguments)
+        self._update(_UNDO, changed, self._arguments)
 
     def _update(self, step: str, before: Arguments, wanted: Arguments) -> Arguments:
         """Apply new arguments, apart from those that would replace a resource, and plan again. Return those applied."""
@@ -143,9 +155,13 @@ def _worse(case: Case, step: str, holdfast: Outcome, vault: Outcome) -> Iterator
         yield f"{case.address}: {step}: " + "; ".join(f"{name} {text:.600}".strip() for name, text in found.items())
 
 
-def _other_recovery(case: Case, step: str, holdfast: Outcome, vault: Outcome) -> Iterator[str]:
-    """Describe a plan that differs from Vault's. One with fewer changes has overlooked the deletion."""
+def _other_recovery(case: Case, step: str, holdfast: Outcome, vault: Outcome, *, has_diverged: bool) -> Iterator[str]:
+    """Describe a plan that differs from Vault's. One with fewer changes has overlooked the deletion.
+
+    has_diverged: only one server undid the change, so the plans may update different attributes.
+    """
     expected = {"create": ""} if case.overrides.without_vault else vault.get(case.address, {})
     found = holdfast.get(case.address, {})
-    if ERROR not in expected and found.keys() != expected.keys():
+    differences = found.keys() ^ expected.keys()
+    if ERROR not in expected and (differences & {"create", ERROR} if has_diverged else differences):
         yield f"{case.address}: {step}: {found or 'no change'!s:.600}, instead of {expected or 'no change'!s:.600}"
