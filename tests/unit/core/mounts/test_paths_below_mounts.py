@@ -97,3 +97,16 @@ async def test_network_rule_on_the_mount_itself_applies() -> None:
     await node.ask(*request, lenient=True, remote_address="10.1.0.1:1")
     with pytest.raises(PermissionDenied):
         await node.ask(*request, lenient=True, remote_address="192.0.2.1:1")
+
+
+async def test_path_below_a_mount_is_resolved_in_its_namespace() -> None:
+    node = await node_in_vault_mode()
+    await node.ask("update", "sys/namespaces/shop")
+    await node.ask("update", "shop/sys/mounts/own", {"type": "kv"})
+    rules = {f"shop/sys/mounts/{path}": WRITE for path in ("own/*", "team/*")}
+    await node.ask("update", "sys/policies/acl/tuner", {"policy": json.dumps({"path": rules})})
+    token = await node.token_by("auth/token/create", {"policies": ["tuner"]})
+    await node.ask("update", "shop/sys/mounts/own/x/tune", CHANGE, token=token, lenient=True)
+    assert (await node.ask("read", "shop/sys/mounts/own/tune"))["description"] == "changed"
+    with pytest.raises(NotFound):
+        await node.ask("update", "shop/sys/mounts/team/apps/x/tune", CHANGE, token=token, lenient=True)
