@@ -86,6 +86,11 @@ class Difference(enum.Enum):
         "prints the cause and the next step, as JSON with `-format=json`",
     )
     PROMPTS = Behaviors("destructive commands", "never asks for confirmation", "asks on a terminal")
+    PATHS = Behaviors(
+        "empty segments of a path",
+        "ignores `//`, and a slash at either end",
+        "warns of [doubtful spellings](strict-requests.md#paths-of-the-command), and rejects `//` in a change",
+    )
     NOTHING_TO_DO = Behaviors(
         "nothing to do",
         "exits with 0 if a token to revoke has ended, no lease matches, an audit device is already disabled, no root"

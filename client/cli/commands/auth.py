@@ -20,6 +20,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.dialects.mounts import mounts_dialect
 from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group, begin_command
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.login.commands import METHODS, log_in
 from holdfast.proto.errors import NotFound
 
@@ -163,6 +164,7 @@ def move(app: App, source: str, destination: str) -> None:
     Example:
       holdfast auth move userpass people
     """
+    check_paths(app, PathUse.RECURSIVE, source, destination)
     move_mount(app, "auth method", f"auth/{_strip_auth_prefix(source)}", f"auth/{_strip_auth_prefix(destination)}")
 
 
@@ -179,6 +181,7 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     Example:
       holdfast auth disable userpass
     """
+    check_paths(app, PathUse.RECURSIVE, path)
     path = _strip_auth_prefix(path)
     app.confirm(f"This revokes every token issued by auth/{path}/ and permanently destroys its data.", yes=yes)
     app.delete(f"sys/auth/{path}")

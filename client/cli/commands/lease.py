@@ -11,6 +11,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.dialects.tokens import tokens_dialect
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.local_errors import LocalError
 
 
@@ -87,6 +88,8 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local
         raise LocalError("-force requires -prefix.", field="-force")
     if local and not prefix:
         raise LocalError("-local requires -prefix.", field="-local")
+    if prefix:
+        check_paths(app, PathUse.REVOCATION, lease_id)
     local = prefix and sync and (local or _is_local_by_default(app))
     tokens_dialect(app).revoke_leases(lease_id, prefix=prefix, force=force, sync=sync, local=local)
 

@@ -10,6 +10,7 @@ from holdfast.client.cli.dialects.namespaces import namespaces_dialect
 from holdfast.client.cli.flags import field_option, ignored_yes_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.local_errors import LocalError
 
 _BASE = "sys/namespaces"
@@ -119,20 +120,23 @@ def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
 
     Its child namespaces must be deleted first.
 
+    In a script, write ${NAME:?} for a variable in PATH, so that an empty one cannot select the parent.
+
     \b
     Example:
       holdfast namespace delete team/web
     """
+    check_paths(app, PathUse.RECURSIVE, path)
     app.confirm(f"This permanently destroys everything in the namespace {path.strip('/')}/.", yes=yes)
     app.delete(_path(path))
     app.print_message("Deleted.", vault=f"Success! Namespace deleted at: {path.strip('/')}/")
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
-@click.argument("path", default="", shell_complete=completers.namespaces)
+@click.argument("path", required=False, shell_complete=completers.namespaces)
 @ignored_yes_option
 @pass_app
-def lock(app: App, path: str) -> None:
+def lock(app: App, path: str | None) -> None:
     """Lock a namespace and its descendants.
 
     They serve no requests until they are unlocked. The unlock key is shown only once.
@@ -142,12 +146,13 @@ def lock(app: App, path: str) -> None:
       holdfast namespace lock team
       holdfast namespace lock -namespace=team -yes
     """
+    lock_path = _lock_path(app, "lock", path)
     with app.client() as client:
-        namespaces_dialect(app).show_namespace(client.logical.write(_lock_path("lock", path)))
+        namespaces_dialect(app).show_namespace(client.logical.write(lock_path))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
-@click.argument("path", default="", shell_complete=completers.namespaces)
+@click.argument("path", required=False, shell_complete=completers.namespaces)
 @click.option(
     "--unlock-key",
     default="",
@@ -155,7 +160,7 @@ def lock(app: App, path: str) -> None:
     help="Key returned by `lock`, or - to be prompted. Not needed with a root token.",
 )
 @pass_app
-def unlock(app: App, path: str, unlock_key: str) -> None:
+def unlock(app: App, path: str | None, unlock_key: str) -> None:
     """Unlock a namespace.
 
     \b
@@ -163,8 +168,9 @@ def unlock(app: App, path: str, unlock_key: str) -> None:
       holdfast namespace unlock -unlock-key=- team
       holdfast namespace unlock team
     """
+    unlock_path = _lock_path(app, "unlock", path)
     key = InputReader().read("the unlock key").strip() if unlock_key == "-" else unlock_key
-    app.write(_lock_path("unlock", path), {"unlock_key": key} if key else None)
+    app.write(unlock_path, {"unlock_key": key} if key else None)
     app.print_message("Unlocked.")
 
 
@@ -175,7 +181,11 @@ def _path(path: str) -> str:
     return f"{_BASE}/{name}"
 
 
-def _lock_path(verb: str, path: str) -> str:
+def _lock_path(app: App, verb: str, path: str | None) -> str:
+    """Return the API path that locks or unlocks a namespace, by default the current one."""
+    if path is None:
+        return f"{_BASE}/api-lock/{verb}"
+    check_paths(app, PathUse.RECURSIVE, path)
     return f"{_BASE}/api-lock/{verb}/{path.strip('/')}".rstrip("/")
 
 

@@ -18,6 +18,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.dialects.mounts import mounts_dialect
 from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
+from holdfast.client.cli.input.paths import PathUse, check_paths
 
 
 @click.group("secrets", cls=Group, context_settings=SETTINGS)
@@ -111,6 +112,7 @@ def move(app: App, source: str, destination: str) -> None:
     Example:
       holdfast secrets move team/web team/shop
     """
+    check_paths(app, PathUse.RECURSIVE, source, destination)
     move_mount(app, "secrets engine", source, destination)
 
 
@@ -121,10 +123,13 @@ def move(app: App, source: str, destination: str) -> None:
 def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     """Disable a secrets engine and destroy all its data.
 
+    In a script, write ${NAME:?} for a variable in PATH, so that an empty one cannot select the parent.
+
     \b
     Example:
       holdfast secrets disable team/web
     """
+    check_paths(app, PathUse.RECURSIVE, path)
     app.confirm(f"This permanently destroys everything under {path.strip('/')}/.", yes=yes)
     app.delete(f"sys/mounts/{path.strip('/')}")
     app.print_message("Disabled.", vault=f"Success! Disabled the secrets engine (if it existed) at: {path.strip('/')}/")

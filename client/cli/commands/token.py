@@ -14,6 +14,7 @@ from holdfast.client.cli.dialects.tokens import tokens_dialect
 from holdfast.client.cli.flags import field_option, ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import named_values
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.input.text import input_line
 from holdfast.client.cli.output.auth_output import show_auth
 from holdfast.client.config import checked_token
@@ -212,9 +213,10 @@ def revoke(
         raise LocalError("specify exactly one of TOKEN, -accessor=ACCESSOR, -self and -ask.", field="-accessor")
     if mode == "orphan" and not (ask or named):
         raise LocalError("-mode=orphan requires the token itself. Pass TOKEN, or add -ask.", field="-mode")
-    if mode == "path" and not named:
+    if mode == "path" and named is None:
         raise LocalError("-mode=path requires a path, such as auth/userpass/login/amy.", field="-mode")
     if mode == "path":
+        check_paths(app, PathUse.REVOCATION, named or "")
         app.write(f"sys/leases/revoke-prefix/{named}")
         app.print_message("Revoked.", vault=_REVOKED)
         return

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.input.paths import PathUse, check_paths
+from holdfast.client.cli.kv.paths import mount_and_path
 
 if TYPE_CHECKING:
     from holdfast.client.cli.app import App
@@ -58,11 +60,10 @@ class KvDialect(Protocol):
         """Permanently delete the secret and all its versions."""
 
 
-def kv_dialect(app: App, mount: str, path: str, *, whole_mount: bool = False) -> KvDialect:
-    """Return the commands for a path. Raises LocalError if it names no secret, unless `whole_mount` allows that."""
-    from holdfast.client.cli.kv.paths import mount_and_path
-
-    mount_and_path(mount, path, whole_mount=whole_mount)
+def kv_dialect(app: App, use: PathUse, mount: str, path: str) -> KvDialect:
+    """Check a path, and return the commands for it. Raises LocalError if it names no secret, except for a list."""
+    mount_and_path(mount, path, whole_mount=use is PathUse.LIST)
+    check_paths(app, use, path, mount=mount)
     if app.follows(Difference.REQUESTS):
         from holdfast.client.cli.vault.kv import VaultKv
 

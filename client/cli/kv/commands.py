@@ -14,6 +14,7 @@ from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.dialects.kv import kv_dialect
 from holdfast.client.cli.flags import field_option, mount_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
+from holdfast.client.cli.input.paths import PathUse
 from holdfast.client.cli.kv.folders.options import is_recursive, permanent_option, recursive_option, since_option
 from holdfast.client.cli.kv.pages import format_versions, preview_option
 from holdfast.client.local_errors import LocalError
@@ -111,7 +112,7 @@ def put(
       holdfast kv put -cas=0 secret/myapp/db @db.json
       holdfast kv put secret/myapp/env @.env
     """
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.CHANGE, mount, path)
     if binary is not None:
         from holdfast.client.cli.kv.binary import read_binary
 
@@ -158,7 +159,7 @@ def patch(
       holdfast kv patch secret/myapp/db password=@new-password
       holdfast kv patch -remove-data=old_password secret/myapp/db
     """
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.CHANGE, mount, path)
     fields = app.data(data, input_format).fields
     if both := sorted(set(fields) & set(remove_data)):
         raise LocalError(f"the key {both[0]!r} is both set and removed.", field="data")
@@ -197,7 +198,7 @@ def get(app: App, /, path: str, version: int, export: str | None, mount: str, fi
         raise LocalError("-binary writes the whole secret. Omit -export and -field.", field="binary")
     if export and field:
         raise LocalError("-export prints the whole secret. Omit either -export or -field.", field="export")
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.READ, mount, path)
     if flags["binary"] is not None:
         from holdfast.client.cli.kv.binary import save_binary
 
@@ -237,7 +238,7 @@ def list_(app: App, /, path: str, mount: str, **options: Any) -> None:
       holdfast kv list -mount=secret
       holdfast kv list -recursive -format=json secret/myapp
     """
-    kv_dialect(app, mount, path, whole_mount=True).list_keys(options)
+    kv_dialect(app, PathUse.LIST, mount, path).list_keys(options)
 
 
 @kv.command(context_settings=SETTINGS)
@@ -256,6 +257,8 @@ def delete(app: App, /, path: str, versions: tuple[list[int], ...], mount: str, 
     The default is the current version. `kv undelete -versions=N` restores deleted versions. On a KV version 1 mount,
     the secret is deleted permanently.
 
+    In a script, write ${NAME:?} for a variable in PATH, so that an empty one cannot select the parent.
+
     \b
     Examples:
       holdfast kv delete secret/myapp/db
@@ -267,7 +270,7 @@ def delete(app: App, /, path: str, versions: tuple[list[int], ...], mount: str, 
 
         delete_folder(app, mount, path, flags)
         return
-    kv_dialect(app, mount, path).delete(_merge_versions(versions))
+    kv_dialect(app, PathUse.CHANGE, mount, path).delete(_merge_versions(versions))
 
 
 @kv.command(context_settings=SETTINGS)
@@ -293,7 +296,7 @@ def undelete(app: App, /, path: str, versions: tuple[list[int], ...], mount: str
         undelete_folder(app, mount, path, flags)
         return
     chosen = _require_versions(versions)
-    kv_dialect(app, mount, path).undelete(chosen)
+    kv_dialect(app, PathUse.CHANGE, mount, path).undelete(chosen)
 
 
 @kv.command(context_settings=SETTINGS)
@@ -308,6 +311,8 @@ def undelete(app: App, /, path: str, versions: tuple[list[int], ...], mount: str
 def destroy(app: App, /, path: str, versions: tuple[list[int], ...], mount: str, **flags: Any) -> None:
     """Permanently destroy versions of a secret.
 
+    In a script, write ${NAME:?} for a variable in PATH, so that an empty one cannot select the parent.
+
     \b
     Examples:
       holdfast kv destroy -versions=1,2 secret/myapp/db
@@ -318,7 +323,7 @@ def destroy(app: App, /, path: str, versions: tuple[list[int], ...], mount: str,
 
         destroy_folder(app, mount, path, flags)
         return
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.CHANGE, mount, path)
     chosen = _require_versions(versions)
     app.confirm(f"This permanently destroys {format_versions(chosen)}.", yes=flags["yes"])
     secret.destroy(chosen)
@@ -337,7 +342,7 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
     Example:
       holdfast kv rollback -version=2 secret/myapp/db
     """
-    kv_dialect(app, mount, path).rollback(version, field)
+    kv_dialect(app, PathUse.CHANGE, mount, path).rollback(version, field)
 
 
 def _given(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from holdfast.client.cli.dialects.kv import kv_dialect
 from holdfast.client.cli.flags import field_option, mount_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.data import named_values
+from holdfast.client.cli.input.paths import PathUse
 from holdfast.client.durations import parse_duration
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -40,7 +41,7 @@ def get(app: App, path: str, mount: str, field: str) -> None:
     Example:
       holdfast kv metadata get secret/myapp/db
     """
-    kv_dialect(app, mount, path).get_metadata(field)
+    kv_dialect(app, PathUse.READ, mount, path).get_metadata(field)
 
 
 _MAX_VERSIONS = "Number of versions to keep (0: the default, 10)."
@@ -77,7 +78,7 @@ def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **
     Example:
       holdfast kv metadata put -max-versions=20 -custom-metadata=owner=payments secret/myapp/db
     """
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.CHANGE, mount, path)
     secret.put_metadata(_settings(options, _custom(custom_metadata)))
 
 
@@ -110,7 +111,7 @@ def patch(
       holdfast kv metadata patch -custom-metadata=owner=payments -remove-custom-metadata=team secret/myapp/db
       holdfast kv metadata patch -max-versions=20 secret/myapp/db
     """
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.CHANGE, mount, path)
     secret.patch_metadata(_settings(options, {**_custom(custom_metadata), **dict.fromkeys(remove_custom_metadata)}))
 
 
@@ -138,6 +139,6 @@ def delete(app: App, path: str, mount: str, yes: bool) -> None:  # noqa: FBT001
     Example:
       holdfast kv metadata delete secret/myapp/db
     """
-    secret = kv_dialect(app, mount, path)
+    secret = kv_dialect(app, PathUse.CHANGE, mount, path)
     app.confirm("This permanently deletes the secret and all its versions.", yes=yes)
     secret.delete_metadata()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import App
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.output.formats import plain
 from holdfast.proto.errors import Conflict
 
@@ -40,9 +41,18 @@ def pages(client: Client, path: str, parameters: Mapping[str, Any]) -> Iterator[
         request["after"] = page["next"]
 
 
-def full_path(mount: str, path: str) -> str:
-    """Return a path with the value of -mount in front. A trailing slash, which marks a folder, is kept."""
-    return f"{mount.strip('/')}/{path.lstrip('/')}".lstrip("/")
+def select_paths(app: App, mount: str, source: str, *others: str, recursive: bool) -> list[str]:
+    """Check the paths of a command, and return them with the value of -mount in front.
+
+    If `source` is a folder or a mount, each path ends in a slash, by which the node recognizes that.
+    """
+    paths = [f"{mount.strip('/')}/{path.lstrip('/')}".lstrip("/") for path in (source, *others)]
+    is_folder = recursive or paths[0].endswith("/") or not paths[0]
+    if not is_folder:
+        check_paths(app, PathUse.CHANGE, source, *others, mount=mount)
+        return paths
+    check_paths(app, PathUse.RECURSIVE, source, *others, mount=mount, folder_flag="" if recursive else "-recursive")
+    return [f"{path.removesuffix('/')}/" for path in paths]
 
 
 def print_line(app: App, text: str) -> None:

@@ -14,7 +14,8 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.flags import mount_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.times import FORMS, parse_time
-from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option
+from holdfast.client.cli.kv.folders.options import recursive_option
+from holdfast.client.cli.kv.pages import count_secrets, pages, preview_option, select_paths
 from holdfast.client.cli.output.errors import Declined
 from holdfast.client.cli.output.formats import Format, plain, table, timestamp
 from holdfast.proto.errors import FailedPrecondition, NotFound
@@ -49,6 +50,7 @@ class _Report:
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.kv_paths)
 @click.option("--at", required=True, metavar="TIME", help=f"The time to restore: {FORMS}.")
+@recursive_option
 @preview_option
 @click.option("--prune", is_flag=True, help="Confirm that new versions may push old ones beyond max_versions.")
 @click.option("--keep-newer", is_flag=True, help="Do not soft-delete the secrets that had no value at that time.")
@@ -68,18 +70,21 @@ class _Report:
 def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags: bool) -> None:
     """Restore a secret, folder or mount to an earlier time.
 
-    A PATH that ends in / is a folder or a mount. Earlier values are written as new versions, and secrets that had no
-    value then are soft-deleted, so another restore can undo this one. Pruned versions and disabled mounts come from a
-    snapshot, which needs sudo on sys/kv/restore. On a terminal, the changes are shown and must be confirmed.
+    Earlier values are written as new versions, and secrets that had no value then are soft-deleted, so another restore
+    can undo this one. Pruned versions and disabled mounts come from a snapshot, which needs sudo on sys/kv/restore. On
+    a terminal, the changes are shown and must be confirmed.
+
+    In a script, write ${NAME:?} for a variable in PATH, so that an empty one cannot select the parent.
 
     \b
     Examples:
       holdfast kv restore -at="10m ago" secret/myapp/db
-      holdfast kv restore -preview -at=2026-03-22T14:05:00+01:00 secret/myapp/
-      holdfast kv restore -at="2026-03-22 14:05 UTC" -snapshot=holdfast.hfsnap secret/
+      holdfast kv restore -recursive -preview -at=2026-03-22T14:05:00+01:00 secret/myapp
+      holdfast kv restore -recursive -at="2026-03-22 14:05 UTC" -snapshot=holdfast.hfsnap secret
     """
     moment = timestamp(parse_time(at, datetime.now(UTC), field="-at"))
-    parameters: dict[str, Any] = {"path": full_path(mount, path), "at": moment, "snapshot": snapshot}
+    [path] = select_paths(app, mount, path, recursive=flags["recursive"])
+    parameters: dict[str, Any] = {"path": path, "at": moment, "snapshot": snapshot}
     parameters |= {name: True for name in ("keep_newer", "recover_destroyed") if flags[name]}
     report = _Report()
     if snapshot not in ("auto", "none") and Path(snapshot).is_file():

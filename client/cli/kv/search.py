@@ -12,6 +12,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.flags import mount_option
 from holdfast.client.cli.groups import SETTINGS, Command
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.kv import requests
 from holdfast.client.cli.kv.pages import print_line
 from holdfast.client.cli.kv.paths import connect, short_path_hint
@@ -48,6 +49,7 @@ def search(app: App, path: str, words: tuple[str, ...], search_in: str, limit: i
       holdfast kv search secret/ postgres
       holdfast kv search -in=metadata secret/shop owner=payments
     """
+    check_paths(app, PathUse.LIST, path, mount=mount)
     matches = []
     with connect(app, mount, path, whole_mount=True) as (client, location):
         for match in islice(_matches(client, location, {"search": " ".join(words), "search_in": search_in}), limit):

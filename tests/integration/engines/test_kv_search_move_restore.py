@@ -59,7 +59,7 @@ def test_search_copy_and_move(holdfast: Holdfast) -> None:
     holdfast("kv metadata put -custom-metadata=uses=db secret/shop/sub/cache")
     assert holdfast("kv search secret/shop DB").splitlines() == ["secret/shop/db", "secret/shop/sub/cache    uses=db"]
     assert "no secret below" in holdfast("kv search secret/shop absent", code=2)
-    assert "end its path in /" in holdfast("kv move secret/shop secret/store", code=2)
+    assert "add -recursive" in holdfast("kv move secret/shop secret/store", code=2)
     assert "Would move 2 secrets" in holdfast("kv move -preview secret/shop/ secret/store")
     holdfast("kv copy -mount=secret shop/db store/")
     assert "secret/store/db  FAILED: a secret already exists" in holdfast("kv move secret/shop/ secret/store", code=2)

@@ -15,6 +15,7 @@ from holdfast.client.cli.data_files.folder_document import Entry, format_documen
 from holdfast.client.cli.doubtful import OnStrict, report_doubtful
 from holdfast.client.cli.flags import mount_option
 from holdfast.client.cli.groups import SETTINGS, Command
+from holdfast.client.cli.input.paths import PathUse
 from holdfast.client.cli.kv.folders.folder import Current, Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import Report, Result, Status, attempting
 from holdfast.client.cli.kv.output_file import create_output
@@ -48,7 +49,7 @@ def export(app: App, path: str, file: str, force: bool, mount: str) -> int:  # n
     if format_of(file) == "env":
         raise LocalError("a folder does not fit a .env file. Use a name that ends in .json or .yaml.", field="file")
     report = Report(app, "export", "Exported", "without a current value", [], is_plan_shown=True)
-    with open_folder(app, mount, path) as folder:
+    with open_folder(app, mount, path, PathUse.LIST) as folder:
         entries = _read_entries(app, folder, report.results)
         if file == "-":
             for text in format_document(entries, "yaml" if app.format is Format.YAML else "json"):

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.app import App
+from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.kv.folders.report import Result, attempting
 from holdfast.client.cli.kv.paths import locate, short_path_hint
 from holdfast.client.cli.kv.requests import SecretLocation
@@ -131,8 +132,9 @@ class Folder:
 
 
 @contextmanager
-def open_folder(app: App, mount: str, path: str) -> Iterator[Folder]:
+def open_folder(app: App, mount: str, path: str, use: PathUse = PathUse.RECURSIVE) -> Iterator[Folder]:
     """Connect to a folder. Raises LocalError if it is not in a KV mount."""
+    check_paths(app, use, path, mount=mount)
     with app.quiet_client(_FolderClient) as client:
         location = locate(app, client, mount, path, whole_mount=True)
         if not location.versioned:

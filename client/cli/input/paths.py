@@ -1,0 +1,86 @@
+"""Checks a path for the spellings that an empty variable leaves behind, before anything normalizes them away."""
+
+from __future__ import annotations
+
+import enum
+import re
+from typing import TYPE_CHECKING
+
+from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.output.formats import plain
+from holdfast.client.local_errors import LocalError
+
+if TYPE_CHECKING:
+    from holdfast.client.cli.app import App
+
+
+class PathUse(enum.Enum):
+    """What a command does with a path."""
+
+    READ = enum.auto()
+    """It reads one secret."""
+    LIST = enum.auto()
+    """It lists, searches or exports a folder or a mount."""
+    CHANGE = enum.auto()
+    """It changes one secret. The node rejects an empty segment."""
+    RECURSIVE = enum.auto()
+    """It changes or deletes everything below the path."""
+    REVOCATION = enum.auto()
+    """It revokes everything below the path. The node warns of a final slash, and never rejects it."""
+
+
+def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_flag: str = "") -> None:
+    """Raise LocalError for a path that the command does not take, and report those that are doubtful.
+
+    mount: the value of -mount. folder_flag: the flag that selects a folder, if otherwise a final slash does.
+    """
+    if app.follows(Difference.PATHS):
+        return
+    has_mount = bool(mount.strip("/"))
+    if use in (PathUse.RECURSIVE, PathUse.REVOCATION):
+        for path in paths:
+            _require_segments(path, mount if has_mount else "")
+    doubtful = {path: flaw for path in paths if (flaw := _find_flaw(use, path, has_mount=has_mount))}
+    if not doubtful:
+        return
+    from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+
+    flaws = " and ".join(f"{plain(path)} {flaw}" for path, flaw in doubtful.items())
+    spellings = " and ".join(_spell(path, mount) for path in doubtful)
+    report_doubtful(
+        app,
+        f"the path {flaws}, as if a variable were empty",
+        f"if that is deliberate, write {spellings}{f', with {folder_flag}' if folder_flag else ''}",
+        on_strict=OnStrict.CONFIRM,
+    )
+
+
+def _require_segments(path: str, mount: str) -> None:
+    """Raise LocalError if the path is empty or has an empty segment."""
+    if not (path if mount else path.strip("/")):
+        advice = f"To select the whole mount, write {_spell(path, mount)}" if mount else "Check the variables in it"
+        raise LocalError(f"the path is empty. {advice}. Nothing was done.", field="path")
+    for text in (path, mount):
+        if "//" in text:
+            raise LocalError(
+                f"the path {plain(text)} has an empty segment. Check the variables in it. Nothing was done.",
+                field="path",
+            )
+
+
+def _find_flaw(use: PathUse, path: str, *, has_mount: bool) -> str:
+    """Return what makes a path doubtful, as the predicate of a sentence, or "" if nothing does."""
+    is_recursive = use is PathUse.RECURSIVE
+    if use in (PathUse.READ, PathUse.LIST) and "//" in path:
+        return "has an empty segment"
+    if is_recursive and path.endswith("/"):
+        return "ends in a slash"
+    lists_mount = use is PathUse.LIST and path == "/"
+    if path.startswith("/") and (has_mount or is_recursive) and not lists_mount:
+        return "begins with a slash"
+    return ""
+
+
+def _spell(path: str, mount: str) -> str:
+    """Return the unambiguous spelling of a path."""
+    return plain(re.sub("/+", "/", path).strip("/") or f"{mount.strip('/')} without -mount")

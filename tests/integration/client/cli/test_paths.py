@@ -1,0 +1,199 @@
+"""A path that an empty variable has widened is rejected, or causes a warning, in every command that takes one."""
+
+import itertools
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.processes.command import CommandResult, Holdfast, run_as_vault
+from support.processes.running import Running, running_cluster
+
+from holdfast.client import Client, errors
+from holdfast.client.cli import doubtful
+from holdfast.client.cli.app import App
+
+pytestmark = pytest.mark.slow
+
+WARNING = "as if a variable were empty"
+
+RECURSIVE_KV = [
+    "kv delete -recursive {}",
+    "kv undelete -recursive -since=1h {}",
+    "kv destroy -recursive -permanent {}",
+    "kv import {} -",
+    "kv restore -recursive -at=now {}",
+    "kv copy -recursive {} {other}",
+    "kv move -recursive {} {other}",
+    "kv move -recursive {other} {}",
+]
+RECURSIVE = [
+    *RECURSIVE_KV,
+    "secrets disable {}",
+    "secrets move {} moved-{other}",
+    "auth disable {}",
+    "auth move {} moved-{other}",
+    "namespace delete {}",
+    "namespace lock {}",
+    "namespace unlock {}",
+]
+REVOCATIONS = ["lease revoke -prefix {}", "token revoke -mode=path {}"]
+READS = ["kv get {}", "kv metadata get {}"]
+LISTS = ["kv list {}", "kv search {} db", "kv export {} -"]
+
+_numbers = itertools.count()
+
+
+class Cluster:
+    """Runs command lines in which `{}` is a path, and `M` is a new mount with the secret `app/db`."""
+
+    def __init__(self, running: Running, client: Client) -> None:
+        self.client = client
+        self.running = running
+        self._holdfast = Holdfast(running)
+        self.mount = f"m{next(_numbers)}"
+        for mount in (self.mount, f"{self.mount}-other"):
+            client.logical.write(f"sys/mounts/{mount}", {"type": "kv", "options": {"version": "2"}})
+        client.kv.put("app/db", {"a": "1"}, mount=self.mount)
+
+    def set_strict(self, *, enabled: bool) -> None:
+        self.client.logical.write("sys/config/strict-requests", {"enabled": enabled})
+
+    def run(self, line: str, path: str, stdin: str = '{"app/db": {"a": "2"}}') -> CommandResult:
+        words = line.format(path, other="M-other").replace("M", self.mount)
+        return self._holdfast.run("", *shlex.split(words), stdin=stdin)
+
+    def read_secret(self) -> dict[str, Any] | None:
+        try:
+            return self.client.kv.get("app/db", mount=self.mount).data
+        except errors.NotFound:
+            return None
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Running]:
+    with running_cluster(1) as started:
+        yield started
+
+
+@pytest.fixture
+def cluster(running: Running) -> Iterator[Cluster]:
+    with running.client() as client:
+        prepared = Cluster(running, client)
+        prepared.set_strict(enabled=False)
+        yield prepared
+
+
+@pytest.mark.parametrize("line", [*RECURSIVE, *REVOCATIONS])
+def test_recursive_command_rejects_an_empty_path_and_an_empty_segment(cluster: Cluster, line: str) -> None:
+    with_mount = ["-mount=M ''", "-mount=M app//", "-mount=M// app"] if line in RECURSIVE_KV else []
+    for path in ["''", "/", "M//", "M//app", "//M", *with_mount]:
+        result = cluster.run(line, path)
+        assert result.code == 1, (path, result)
+        assert "the path is empty" in result.err or "has an empty segment" in result.err, (path, result)
+    assert cluster.read_secret() == {"a": "1"}
+
+
+@pytest.mark.parametrize("line", RECURSIVE)
+def test_strict_requests_stops_a_recursive_command_with_a_slash_at_either_end(cluster: Cluster, line: str) -> None:
+    cluster.set_strict(enabled=True)
+    with_mount = ["-mount=M /app", "-mount=M /"] if line in RECURSIVE_KV else []
+    for path in ["M/", "M/app/", "/M", *with_mount]:
+        result = cluster.run(line, path)
+        assert (result.code, WARNING in result.err, "strict_requests" in result.err) == (1, True, True), (path, result)
+    assert cluster.read_secret() == {"a": "1"}
+
+
+@pytest.mark.parametrize(
+    ("line", "path"),
+    [
+        ("kv destroy -recursive -permanent {}", "M/"),
+        ("kv delete -recursive {}", "-mount=M /app"),
+        ("kv delete {}", "-mount=M /app/db"),
+        ("kv move {} {other}", "M/"),
+        ("secrets disable {}", "M/"),
+    ],
+)
+def test_doubtful_spelling_works_with_a_warning_unless_requests_are_strict(
+    cluster: Cluster, line: str, path: str
+) -> None:
+    cluster.set_strict(enabled=True)
+    assert cluster.run(line, path).code == 1
+    assert cluster.read_secret() is not None
+    cluster.set_strict(enabled=False)
+    result = cluster.run(line, path)
+    assert (result.code, result.err.count(WARNING)) == (0, 1), result
+    assert cluster.read_secret() is None
+
+
+@pytest.mark.parametrize(("answer", "is_deleted"), [("yes\n", True), ("no\n", False)])
+def test_only_a_person_confirms_a_doubtful_spelling(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, answer: str, is_deleted: bool
+) -> None:
+    cluster.set_strict(enabled=True)
+    monkeypatch.setattr(App, "interactive", True)
+    result = cluster.run("kv delete -recursive -yes {}", "M/", stdin=answer)
+    assert "Is this what you mean?" in result.err
+    assert (cluster.read_secret() is None) == is_deleted
+
+
+@pytest.mark.parametrize(
+    ("line", "path"),
+    [
+        *itertools.product(READS, ["M//app/db", "-mount=M /app/db"]),
+        *itertools.product(LISTS, ["M/app//", "-mount=M /app"]),
+    ],
+)
+def test_read_with_an_empty_segment_warns_unless_requests_are_strict(cluster: Cluster, line: str, path: str) -> None:
+    result = cluster.run(line, path)
+    assert (result.code, WARNING in result.err, WARNING in result.out) == (0, True, False), result
+    cluster.set_strict(enabled=True)
+    result = cluster.run(line, path)
+    assert (result.code, result.out) == (1, ""), result
+
+
+@pytest.mark.parametrize(
+    ("line", "path"),
+    [
+        *itertools.product(LISTS, ["M/", "M/app/", "-mount=M /"]),
+        *itertools.product(RECURSIVE_KV[:-1], ["M", "M/app"]),
+        ("kv get {}", "M/app/db"),
+        ("kv put {} a=2", "-mount=M/ app/db"),
+        ("kv move M/app/db {}", "M/old/"),
+    ],
+)
+def test_unambiguous_spelling_causes_no_warning_and_no_further_request(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, line: str, path: str
+) -> None:
+    cluster.set_strict(enabled=True)
+    monkeypatch.setattr(doubtful, "ask_strict_requests", lambda _app: pytest.fail("the setting was requested"))
+    result = cluster.run(line, path)
+    assert (result.code, WARNING in result.err) == (0, False), result
+
+
+@pytest.mark.parametrize("line", REVOCATIONS)
+def test_revocation_with_a_final_slash_is_never_rejected(cluster: Cluster, line: str) -> None:
+    cluster.set_strict(enabled=True)
+    logical = cluster.client.logical
+    logical.write(f"sys/auth/{cluster.mount}", {"type": "userpass"})
+    logical.write(f"auth/{cluster.mount}/users/amy", {"password": "a long password"})
+    login = logical.write(f"auth/{cluster.mount}/login/amy", {"password": "a long password"})
+    result = cluster.run(line, "auth/M/login/")
+    assert (result.code, "slash" in result.err) == (0, True), result
+    with pytest.raises(errors.HoldfastError):
+        logical.write("auth/token/lookup", {"token": login.auth["client_token"]})
+
+
+def test_vault_command_ignores_empty_segments(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.set_strict(enabled=True)
+    running = cluster.running
+    environment = {
+        "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
+        "VAULT_CACERT": str(running.cluster.ca_file),
+        "VAULT_TOKEN": running.token,
+    }
+    for words in (["kv", "get", f"{cluster.mount}//app/db"], ["secrets", "disable", f"{cluster.mount}//"]):
+        result = run_as_vault(environment, tmp_path, *words)
+        assert (result.code, result.err) == (0, ""), result
+    assert cluster.read_secret() is None
