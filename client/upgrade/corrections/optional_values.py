@@ -3,7 +3,7 @@
 import re
 
 from holdfast.client.upgrade.checks import Findings
-from holdfast.client.upgrade.corrections.declaration import Correction
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 from holdfast.client.upgrade.survey import Survey
 
 _CONSTRAINTS = re.compile(r"(allowed|denied)_parameters")
@@ -59,6 +59,7 @@ CORRECTIONS = (
         reason="Vault",
         wider_access="",
         check="your clients and scripts",
+        differences=(Difference(request=".*sys/.*", field=r".*\.force_no_cache", vault_mode=True),),
     ),
     Correction(
         feature="Auth methods and MFA",
