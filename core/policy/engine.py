@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
 from msgspec.structs import replace
@@ -49,6 +49,7 @@ from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
 from holdfast.core.policy.lint import (
+    empty_restrictions,
     listable_denied_folders,
     overridden_subscriptions,
     short_kv_paths,
@@ -200,6 +201,7 @@ class _Policies:
         if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
             find = partial(find_kv_path, await mount_table_in(view))
             unused += islice(short_kv_paths(rules, accessors, find), _PROBLEMS_MAX)
+            unused += islice(empty_restrictions(rules), _PROBLEMS_MAX)
             if self._transaction is not None and (await read_setting(self._transaction())).loosens_policies:
                 unused += islice(listable_denied_folders(rules).values(), _PROBLEMS_MAX)
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
@@ -221,7 +223,7 @@ def diagnose_rules(path: str, rules: Sequence[Rule], accessors: set[str]) -> Ite
     """Yield the findings of one policy. accessors: those of the auth methods that its templates may name."""
     for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
         yield Finding(path, problem, "correct or remove the rule", invalid=True)
-    for problem in islice(weak_restrictions(rules), _PROBLEMS_MAX):
+    for problem in islice(chain(weak_restrictions(rules), empty_restrictions(rules)), _PROBLEMS_MAX):
         yield Finding(path, problem, "check that the rule denies what you intend")
     for problem in islice(overridden_subscriptions(rules).values(), _PROBLEMS_MAX):
         yield Finding(path, problem, "check that no subscriber needs these events")

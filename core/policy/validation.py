@@ -19,6 +19,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.lint import (
+    empty_restrictions,
     listable_denied_folders,
     overridden_subscriptions,
     short_kv_paths,
@@ -114,6 +115,7 @@ def _find_warnings(rule: Rule, accessors: Container[str], kv_paths: Mapping[str,
         yield from unmatchable_rules((rule,), accessors)
     yield from short_kv_paths((rule,), accessors, kv_paths.get)
     yield from weak_restrictions((rule,))
+    yield from empty_restrictions((rule,))
     yield from (f"{word} has no effect in Holdfast" for word in sorted(rule.ignored) if word != "comment")
 
 
