@@ -6,6 +6,7 @@ import getpass
 import signal
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,7 +20,7 @@ from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.config import lookup
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import programs, signals
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
     from holdfast.client.cli.requests.api_client import ApiClient
@@ -56,12 +57,12 @@ _KEY_BYTES_MAX = 65536
 @click.option(
     "--host-key-mount-point",
     metavar="MOUNT",
-    help="Accept only host certificates of this engine's CA. Variable: HOLDFAST_SSH_HOST_KEY_MOUNT_POINT.",
+    help="Accept only host certificates of this engine's CAs. Variable: HOLDFAST_SSH_HOST_KEY_MOUNT_POINT.",
 )
 @click.option(
     "--host-key-hostnames",
     metavar="PATTERNS",
-    help="The hosts for which that CA is trusted. Variable: HOLDFAST_SSH_HOST_KEY_HOSTNAMES.  [default: *]",
+    help="The hosts for which those CAs are trusted. Variable: HOLDFAST_SSH_HOST_KEY_HOSTNAMES.  [default: *]",
 )
 @click.option(
     "--strict-host-key-checking",
@@ -131,7 +132,7 @@ def ssh(
             show_response(app, signed, field)
             return 0
         certificate = _require_field(signed, "signed_key")
-        host_ca = host_mount and _require_field(client.logical.read(f"{host_mount.strip('/')}/config/ca"), "public_key")
+        host_cas = _read_host_cas(client, host_mount.strip("/")) if host_mount else []
     settings = {
         "StrictHostKeyChecking": strict_host_key_checking or lookup(app.variables, "SSH_STRICT_HOST_KEY_CHECKING"),
         "UserKnownHostsFile": user_known_hosts_file or lookup(app.variables, "SSH_USER_KNOWN_HOSTS_FILE"),
@@ -139,9 +140,9 @@ def ssh(
     }
     with tempfile.TemporaryDirectory(prefix="holdfast-ssh-") as directory:
         settings["CertificateFile"] = _write_for_ssh(Path(directory, "key-cert.pub"), certificate)
-        if host_ca:
+        if host_cas:
             hosts = host_key_hostnames or lookup(app.variables, "SSH_HOST_KEY_HOSTNAMES") or "*"
-            known_hosts = f"@cert-authority {hosts} {host_ca}"
+            known_hosts = "\n".join(f"@cert-authority {hosts} {key.strip()}" for key in host_cas)
             settings["UserKnownHostsFile"] = _write_for_ssh(Path(directory, "known_hosts"), known_hosts)
             settings["StrictHostKeyChecking"] = "yes"
         program = ssh_executable or lookup(app.variables, "SSH_EXECUTABLE") or programs.find_installed("ssh")
@@ -195,6 +196,18 @@ def _sign(client: ApiClient, path: str, request: dict[str, str]) -> LogicalRespo
         if error.field != "extensions":
             raise
     return client.logical.write(path, request)
+
+
+def _read_host_cas(client: ApiClient, mount: str) -> list[str]:
+    """Return the public keys of all issuers of a mount, because hosts have certificates of two during a rotation.
+
+    Without the right to list them, or on a server that has only one, return that of the default issuer.
+    """
+    with suppress(NotFound, PermissionDenied, Unimplemented):
+        issuers = (client.logical.list(f"{mount}/issuers").data or {}).get("key_info") or {}
+        if keys := [str(issuer["public_key"]) for issuer in issuers.values() if issuer.get("public_key")]:
+            return keys
+    return [_require_field(client.logical.read(f"{mount}/config/ca"), "public_key")]
 
 
 def _require_field(response: LogicalResponse, name: str) -> str:

@@ -82,6 +82,17 @@ def test_wrong_host_or_principal_fails(site: Site, flags: str, reason: str, capf
     assert reason in capfd.readouterr().err
 
 
+def test_host_of_the_previous_issuer_is_trusted_during_a_rotation(site: Site) -> None:
+    line = f"ssh -role=open -non-interactive -host-key-mount-point=hosts {site.destination} true"
+    site.holdfast("write hosts/issuer/default issuer_name=old")
+    site.holdfast("write hosts/issuers/import/new key_type=ed25519 set_default=true")
+    try:
+        site.holdfast(line)
+    finally:
+        site.holdfast("write hosts/config/issuers default=old")
+        site.holdfast("delete hosts/issuer/new")
+
+
 def test_vault_variables_configure_host_checking(site: Site, tmp_path: Path) -> None:
     known_hosts = tmp_path / "known_hosts"
     line = f"ssh -role=strict -non-interactive -private-key-path=~/.ssh/id_ed25519 {site.destination} true"
