@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.common.files import save_file
+from holdfast.common.token_helper import find_token_helper
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import HoldfastError, InvalidArgument
@@ -44,8 +45,9 @@ NODE_ID = "dev"
 INIT_TIMEOUT_S = 60.0
 RETRY_S = 0.05
 
-TOKEN_FILES = (".vault-token", ".holdfast-token")
-"""The files in the home folder from which the `vault` and `holdfast` commands read their token."""
+TOKEN_FILE = ".holdfast-token"  # noqa: S105  a file name
+VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
+"""The files in the home folder from which `holdfast`, and `vault` without a token helper, read their token."""
 
 PORTS = range(10_000, 12_000)
 """The range searched for free ports. It is below the ephemeral range, so outgoing connections cannot take a chosen port
@@ -82,7 +84,7 @@ class DevOptions:
 
     listen_address: the API address, host:port. Defaults to `port`, or a free port, on loopback.
     root_token_id: the root token to use instead of a random token.
-    store_token: whether the root token is written to TOKEN_FILES.
+    store_token: whether the root token is stored for the commands.
     kv_v1: whether secret/ is a version 1 key/value engine.
     for_import: whether secret/ stays unused, so that the cluster counts as empty.
     tls_only: whether plain HTTP is rejected.
@@ -116,7 +118,7 @@ async def run_dev(options: DevOptions, *, echo: Callable[[str], None]) -> int:
         async def prepare(handle: Handle) -> None:
             credentials["share"], credentials["root_token"] = await set_up(handle, options)
             if options.store_token:
-                _store_token(credentials["root_token"], echo)
+                await asyncio.to_thread(_store_token, credentials["root_token"], echo)
 
         def print_banner() -> None:
             address = config.api.advertise
@@ -216,10 +218,17 @@ def _copy_tls(tls: TlsFiles, folder: Path) -> str:
 
 
 def _store_token(token: str, echo: Callable[[str], None]) -> None:
-    """Write the token files. A container may have no writable home folder, so a failure is only reported."""
+    """Store the token where each command reads it. A failure is only reported: a container may have no home folder."""
     try:
-        for name in TOKEN_FILES:
-            save_file(Path.home() / name, token.encode(), mode=0o600)
+        home = Path.home()
+        save_file(home / TOKEN_FILE, token.encode(), mode=0o600)
+        helper = find_token_helper(
+            os.environ, home, caution=lambda text: echo(f"  Warning: {text}"), error=HoldfastError
+        )
+        if helper is None:
+            save_file(home / VAULT_TOKEN_FILE, token.encode(), mode=0o600)
+        else:
+            helper.store(token)
     except (HoldfastError, RuntimeError) as error:  # RuntimeError: the user has no home folder
         echo(f"  The root token was not stored: {error}")
 

@@ -45,6 +45,16 @@ def first_response(url: str) -> requests.Response:
     return eventually(attempt, "the port opens", deadline_s=120)[0]
 
 
+def test_dev_root_token_goes_to_the_token_helper(tmp_path: Path) -> None:
+    helper = tmp_path / "helper"
+    helper.write_text('#!/bin/sh\ncat > "$0.$1"')
+    helper.chmod(0o700)
+    (tmp_path / ".vault").write_text(f'token_helper = "{helper}"')
+    with dev_node(tmp_path, "-dev", VAULT_DEV_LISTEN_ADDRESS=f"127.0.0.1:{free_ports(1)[0]}"):
+        assert exports(tmp_path)["HOLDFAST_TOKEN"] == (tmp_path / "helper.store").read_text()
+    assert not (tmp_path / ".vault-token").exists()
+
+
 def test_dev_root_token_works_immediately_with_and_without_tls(tmp_path: Path) -> None:
     address = f"127.0.0.1:{free_ports(1)[0]}"
     with dev_node(tmp_path, "-dev", VAULT_DEV_ROOT_TOKEN_ID="chosen", VAULT_DEV_LISTEN_ADDRESS=address):
