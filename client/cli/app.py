@@ -210,7 +210,8 @@ class App(Target):
 
     def data(self, arguments: tuple[str, ...], file_format: str | None = None) -> ParsedData:
         """Parse data arguments, and warn about secrets that are visible on the command line."""
-        parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format)
+        overrides = self.follows(Difference.REPEATED_KEYS)
+        parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format, files_override=overrides)
         for note in parsed.notes:
             self.caution(note)
         if parsed.marked:

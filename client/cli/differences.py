@@ -116,6 +116,17 @@ class Difference(enum.Enum):
         "takes most as not given, without a warning. `token lookup` and `token renew` then use the caller's token",
         "warns if the command changes something, and fails under [`strict_requests`](strict-requests.md)",
     )
+    REPEATED_KEYS = Behaviors(
+        "a key in several data arguments",
+        "lets a later file replace it, and adds a later `key=value` to a list",
+        "fails, unless all are `key=value`",
+    )
+    PRINTED_DEFAULTS = Behaviors(
+        '`-cas=-1`, `-max-versions=-1`, `-delete-version-after=-1ns`, `-versions="5, 6"`',
+        "takes the first three as not given, and ignores the space",
+        "fails",
+        Scope.ALL_COMMANDS,
+    )
     KV_VERSION = Behaviors("`secrets enable kv`", "creates a version 1 mount", "creates a version 2 mount")
     AUTH_TUNING = Behaviors(
         "`auth tune`", "writes to `sys/mounts/auth/PATH/tune`", "writes to `sys/auth/PATH/tune`, which needs `sudo`"
@@ -186,6 +197,19 @@ class Difference(enum.Enum):
         "fails for an unknown version of a built-in plugin, for `plugin reload -mounts`, and for"
         " `kv get -wrap-ttl -field=wrapping_token`",
         "ignores the version, and does the other two",
+        Scope.NOWHERE,
+    )
+    TOLERATED = Behaviors(
+        "mistakes",
+        "fails for an unknown key in `~/.vault`, an unknown capability in `policy fmt`, `policy read root`, and some"
+        " blank values. It keeps a space at the end of a path",
+        "warns and continues. `holdfast-vault` removes that space",
+        Scope.NOWHERE,
+    )
+    INVALID_VALUES = Behaviors(
+        "empty, blank and surplus values",
+        "ignores some, and leaves others to the server",
+        "rejects more of them, and then changes nothing. A failure may have the other exit code, 1 or 2",
         Scope.NOWHERE,
     )
     FEWER_REQUESTS = Behaviors(

@@ -17,7 +17,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
 from holdfast.client.cli.differences import VAULT_PROGRAM, VAULT_VERSION, Difference
 from holdfast.client.cli.groups import SETTINGS, Command, Group
-from holdfast.client.cli.input.argv import Vocabulary, adapt_switches, normalize
+from holdfast.client.cli.input.argv import Vocabulary, adapt_switches, adapt_values, normalize
 from holdfast.client.cli.output.errors import EXIT_LOCAL, exit_code, show_usage
 from holdfast.client.system import process
 from holdfast.proto.errors import HoldfastError
@@ -147,12 +147,10 @@ def run(arguments: Sequence[str], app: App) -> int:
     if app.follows(Difference.SWITCHES):
         arguments = adapt_switches(arguments)
     try:
-        result = root.main(
-            normalize(arguments, Vocabulary.of_line(root, arguments)),
-            prog_name=app.program,
-            standalone_mode=False,
-            obj=app,
-        )
+        words = normalize(arguments, Vocabulary.of_line(root, arguments))
+        if words[:1] == ["kv"] and app.follows(Difference.PRINTED_DEFAULTS):
+            words = adapt_values(words)
+        result = root.main(words, prog_name=app.program, standalone_mode=False, obj=app)
     except click.exceptions.NoArgsIsHelpError as error:
         click.echo(error.format_message())
         return EXIT_LOCAL

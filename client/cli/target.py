@@ -173,8 +173,8 @@ class Target(Invocation):
         """Return the client configuration. Flags override the environment, and `overrides` override both."""
         flags = {key: value for key, value in self.settings.items() if key not in _CLI_ONLY_SETTINGS}
         for name in ("ca_file", "client_cert_file", "client_key_file"):
-            if flags.get(name):
-                flags[name] = Path(flags[name])
+            if file := flags.pop(name, ""):
+                flags[name] = Path(file)
         for name, flag in (("timeout_s", "-timeout"), ("wrap_ttl_s", "-wrap-ttl")):
             if duration := flags.pop(name, ""):
                 flags[name] = parse_duration(duration, field=flag).total_seconds()

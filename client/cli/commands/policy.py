@@ -11,8 +11,9 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.audit_search import period_options, query_cluster, warn_of_gaps
-from holdfast.client.cli.commands.policy_format import NotHcl, format_policy
+from holdfast.client.cli.commands.policy_format import NotHcl, find_unknown_capabilities, format_policy
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import FILE_BYTES_MAX, decode_text
@@ -45,6 +46,8 @@ def list_(app: App) -> None:
     """
     with app.client() as client:
         names = (client.logical.list("sys/policies/acl").data or {})["keys"]
+    if app.follows(Difference.OUTPUT):
+        names.sort(key=lambda name: name == "root")
     app.show(names, lambda: "\n".join(names))
 
 
@@ -60,6 +63,8 @@ def read(app: App, name: str) -> None:
     """
     with reading(name.lower(), "No policy named:"):
         data = app.read(f"sys/policies/acl/{name.lower()}")
+    if name.lower() == "root":
+        app.caution("the root policy is built in, and allows everything. It has no text.")
     app.show(data, lambda: str(data["policy"]).rstrip("\n"))
 
 
@@ -104,6 +109,8 @@ def fmt(app: App, file: str) -> None:
         formatted = format_policy(text)
     except NotHcl as error:
         raise LocalError(f"cannot format {file}: {error}.", field="file") from None
+    for capability in find_unknown_capabilities(text):
+        app.caution(f"{capability!r} is not a capability, so `policy write` will reject this policy.")
     if file == "-":
         click.echo(formatted, nl=False)
     elif formatted == text:

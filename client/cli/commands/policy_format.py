@@ -8,12 +8,19 @@ neither is the policy's meaning.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from holdfast.common.hcl.lexer import HclError, Lines, reject, tokenize_with_comments
+from holdfast.common.hcl.parser import Body, Value, parse
+from holdfast.proto.errors import InvalidArgument
 
 DEPTH_MAX = 64
+
+CAPABILITIES = frozenset(
+    {"create", "delete", "deny", "list", "patch", "read", "recover", "scan", "subscribe", "sudo", "update"}
+)
+"""What the server accepts. A test compares the two."""
 
 
 class NotHcl(ValueError):
@@ -325,3 +332,19 @@ def _beside(lines: list[str], element: _Element) -> list[str]:
 
 def _comment_lines(comments: Sequence[str], indent: str) -> list[str]:
     return [line for comment in comments for line in (indent + comment if comment else "").split("\n")]
+
+
+def find_unknown_capabilities(text: str) -> list[str]:
+    """Return the capabilities of a policy that do not exist. Other mistakes are left to `policy validate`."""
+    try:
+        listed = _list_capabilities(parse(text))
+    except (HclError, InvalidArgument):
+        return []
+    return [name for name in dict.fromkeys(listed) if name not in CAPABILITIES]
+
+
+def _list_capabilities(body: Body) -> Iterator[str]:
+    for rule in (item.value.value for item in body.items if item.key == "path"):
+        for item in rule.items if isinstance(rule, Body) else ():
+            if item.key == "capabilities" and isinstance(item.value.value, list):
+                yield from (str(entry.value) for entry in item.value.value if isinstance(entry, Value))

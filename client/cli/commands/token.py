@@ -132,7 +132,7 @@ def lookup(app: App, named: str | None, accessor: str, ask: bool, field: str) ->
       holdfast token lookup
       holdfast token lookup -accessor=ACCESSOR
     """
-    other = _target_token(app, named, accessor, ask=ask)
+    other = _target_token(app, tokens_dialect(app).read_optional_token(named), accessor, ask=ask)
     with app.client() as client:
         if accessor:
             response = client.logical.write("auth/token/lookup-accessor", {"accessor": accessor})
@@ -164,7 +164,7 @@ def renew(
     """
     parameters = tokens_dialect(app).renewal_parameters(increment)
     required_s = parse_duration(increment or "0", field="-increment").total_seconds() if fail_if_not_fulfilled else 0
-    other = _target_token(app, named, accessor)
+    other = _target_token(app, tokens_dialect(app).read_optional_token(named), accessor)
     with app.client() as client:
         if accessor:
             response = client.logical.write("auth/token/renew-accessor", parameters | {"accessor": accessor})
@@ -218,6 +218,7 @@ def revoke(
     if mode == "path":
         check_paths(app, PathUse.REVOCATION, named or "")
         app.write(f"sys/leases/revoke-prefix/{named}")
+        app.print_target()
         app.print_message("Revoked.", vault=_REVOKED)
         return
     other = _target_token(app, named, accessor, ask=ask)

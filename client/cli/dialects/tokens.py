@@ -22,6 +22,9 @@ class TokensDialect(Protocol):
     def show_lookup(self, response: LogicalResponse, field: str) -> None:
         """Print a token's properties, or one of them."""
 
+    def read_optional_token(self, argument: str | None) -> str | None:
+        """Return the token argument of `lookup` or `renew`, or None for the caller's token."""
+
     def renewal_parameters(self, increment: str) -> dict[str, Any]:
         """Return the parameters that renew a token or a lease. `increment` may be empty."""
 

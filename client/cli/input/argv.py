@@ -17,6 +17,7 @@ _SHORT_WITH_NUMBER = re.compile(r"-[A-Za-z]\d+")
 _SHORT_WITH_VALUE = re.compile(r"(?P<flag>-[A-Za-z])=(?P<value>.*)", re.DOTALL)
 _TRUE = frozenset({"true", "t", "1"})
 _FALSE = frozenset({"false", "f", "0"})
+_VAULT_DEFAULTS = {"--cas": "-1", "--max-versions": "-1", "--delete-version-after": "-1ns"}
 
 
 @dataclass(frozen=True)
@@ -99,6 +100,23 @@ def adapt_switches(arguments: Sequence[str]) -> Sequence[str]:
     """Rewrite the flags that are switches in Vault's command, and take a value in ours."""
     words = [f"{word}=true" if re.fullmatch("--?cleanup-dead-servers", word) else word for word in arguments]
     return _move_accessor_switch(words)
+
+
+def adapt_values(normalized: Sequence[str]) -> list[str]:
+    """Drop the defaults that Vault's help prints for `kv` flags, and the spaces in a list of versions."""
+    words: list[str] = []
+    remaining = iter(normalized)
+    for word in remaining:
+        name, has_value, value = word.partition("=")
+        if word == "--":
+            return [*words, word, *remaining]
+        if name not in ("--versions", *_VAULT_DEFAULTS):
+            words.append(word)
+            continue
+        value = value if has_value else next(remaining, "")
+        if value != _VAULT_DEFAULTS.get(name):
+            words.append(f"{name}={re.sub(' *, *', ',', value.strip()) if name == '--versions' else value}")
+    return words
 
 
 def _move_accessor_switch(arguments: Sequence[str]) -> Sequence[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -37,26 +38,39 @@ class ParsedData:
 
 
 def parse_data(
-    arguments: Sequence[str], *, read_input: Callable[[str], str], file_format: str | None = None
+    arguments: Sequence[str],
+    *,
+    read_input: Callable[[str], str],
+    file_format: str | None = None,
+    files_override: bool = False,
 ) -> ParsedData:
     """Parse data arguments into an object.
 
     Values are literal, except that `@name` reads a file, `-` calls `read_input(key)`, and a leading backslash escapes
     `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object, or a dotenv or
     YAML file if its name or `file_format` says so. Raises LocalError, whose message never contains a value.
+
+    files_override: as in Vault's command, a file may share keys with other arguments, and replaces earlier values.
     """
     fields: dict[str, Any] = {}
     exposed: list[str] = []
     marked: list[str] = []
     notes: list[str] = []
-    repeated: dict[str, list[str]] = {}
+    repeated: dict[str, list[Any]] = {}
+
+    def add_file(more: dict[str, Any]) -> None:
+        for key in more if files_override else ():
+            fields.pop(key, None)
+            repeated.pop(key, None)
+        _merge(fields, more)
+
     for argument in arguments:
         if argument == "-":
-            _merge(fields, parse_file(read_input(""), file_format or "json", "standard input", notes.append))
+            add_file(parse_file(read_input(""), file_format or "json", "standard input", notes.append))
         elif argument.startswith("@"):
             name = argument[1:]
             text = _read_file(name, decode_document)
-            _merge(fields, parse_file(text, file_format or format_of(name), name, notes.append))
+            add_file(parse_file(text, file_format or format_of(name), name, notes.append))
         else:
             key, equals, value = argument.partition("=")
             if not equals or not key:
@@ -66,6 +80,9 @@ def parse_data(
                 exposed.append(key)
             if text.startswith(MARK):
                 marked.append(key)
+            if files_override and key in fields:
+                earlier = fields.pop(key)
+                repeated[key] = earlier if isinstance(earlier, list) else [earlier]
             repeated.setdefault(key, []).append(text)
     _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
     return ParsedData(fields, tuple(dict.fromkeys(exposed)), tuple(marked), tuple(notes))
@@ -106,7 +123,7 @@ def _merge(fields: dict[str, Any], more: dict[str, Any]) -> None:
 
 def _read_file(name: str, decode: Callable[[bytes, str], str]) -> str:
     try:
-        with Path(name).expanduser().open("rb") as file:
+        with Path(os.path.expanduser(name)).open("rb") as file:
             return decode_text(file.read(FILE_BYTES_MAX + 1), name, decode)
     except OSError as problem:
         raise LocalError(f"cannot read {name}: {problem.strerror}.", field="data") from None

@@ -18,6 +18,7 @@ from holdfast.client.cli.kv.pages import print_line
 from holdfast.client.cli.kv.paths import connect, short_path_hint
 from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.cli.output.formats import Format
+from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
@@ -50,6 +51,8 @@ def search(app: App, path: str, words: tuple[str, ...], search_in: str, limit: i
       holdfast kv search -in=metadata secret/shop owner=payments
     """
     check_paths(app, PathUse.LIST, path, mount=mount)
+    if not "".join(words).strip():
+        raise LocalError("the words to search for are empty.", field="words")
     matches = []
     with connect(app, mount, path, whole_mount=True) as (client, location):
         for match in islice(_matches(client, location, {"search": " ".join(words), "search_in": search_in}), limit):

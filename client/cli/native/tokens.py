@@ -38,6 +38,10 @@ class NativeTokens(Dialect):
             # Fields appear under `.data`, as in Vault, and at the top level, as in earlier releases.
             self.app.show(envelope(response) | data | {"data": data}, lambda: pairs(data))
 
+    def read_optional_token(self, argument: str | None) -> str | None:
+        """Return the token argument. An empty one is kept, and then rejected."""
+        return argument
+
     def renewal_parameters(self, increment: str) -> dict[str, Any]:
         """Return the parameters that renew a token or a lease. `increment` may be empty."""
         return {"increment": increment} if increment else {}
@@ -64,6 +68,8 @@ class NativeTokens(Dialect):
                 if not data.pop("local", False):
                     raise
                 response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
+        if prefix:
+            self.app.print_target()
         tokens = (response.data or {}).get("revoked")
         if tokens == 0:
             notes = "".join(

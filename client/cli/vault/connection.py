@@ -32,6 +32,8 @@ def create_client(app: App, config: ClientConfig, *, shows_requests: bool) -> Va
         address = server_address(app)
 
     def intercept(request: Request) -> None:
+        if request.path != request.path.strip() and not request.path.startswith("sys/internal/"):
+            app.caution("the path begins or ends with white space, which is removed. Vault's command may keep it.")
         if shows_requests:
             raise RequestShown(_describe(app, replace(config, addresses=address.origin), address, request))
 

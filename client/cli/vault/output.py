@@ -159,11 +159,12 @@ def show_warnings(response: LogicalResponse) -> None:
 
 
 def show_field(app: App, fields: Mapping[str, object], name: str) -> None:
-    """Print one field. A newline follows only on a terminal. Raises LocalError if it is missing or null."""
+    """Print one field. A newline follows only in YAML or on a terminal. Raises LocalError if it is absent or null."""
     if (value := fields.get(name)) is None:
         raise LocalError(f'Field "{name}" not present in secret', field="-field")
     text = {Format.TABLE: go_text, Format.JSON: to_json, Format.YAML: to_yaml}[app.format](sort_fields(value))
-    click.echo(text, nl=sys.stdout.isatty(), color=True)  # or click strips escape sequences
+    has_newline = sys.stdout.isatty() or app.format is Format.YAML
+    click.echo(text, nl=has_newline, color=True)  # or click strips escape sequences
 
 
 def show_keys(app: App, read: Callable[[], LogicalResponse], path: str, *, detailed: bool = False) -> None:

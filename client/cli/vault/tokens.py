@@ -39,6 +39,10 @@ class VaultTokens(Dialect):
         """Print a token's properties, or one of them."""
         show_secret(self.app, response, field)
 
+    def read_optional_token(self, argument: str | None) -> str | None:
+        """Return the token argument. An empty one means the caller's token (`Difference.EMPTY_VALUES`)."""
+        return (argument or "").strip() or None
+
     def renewal_parameters(self, increment: str) -> dict[str, Any]:
         """Return the parameters that renew a token or a lease. `increment` may be empty."""
         return {"increment": increment or 0}

@@ -15,13 +15,17 @@ from typing import Any, NamedTuple
 
 import pytest
 from support.checkout import ROOT
-from support.processes.command import CommandResult, run_as_vault
+from support.processes.command import CommandResult, run_as_vault, run_cli
 
 from holdfast.client import ClientConfig, LocalError
+from holdfast.client.cli.commands import policy_format
 from holdfast.client.cli.differences import VAULT_COMMANDS, VAULT_VERSION, Difference, Scope
 from holdfast.client.cli.main import cli
 from holdfast.client.cli.vault import client as vault_client
 from holdfast.client.cli.vault.address import Address, parse_vault_address
+from holdfast.client.contexts.model import parse_context
+from holdfast.client.contexts.store import ContextStore
+from holdfast.core.policy import rules
 from holdfast.gateways.vault.differences import API_VERSION
 
 SECRET = json.dumps({"request_id": "r", "data": {"a": "b"}}).encode()
@@ -41,7 +45,7 @@ class Recorder(BaseHTTPRequestHandler):
     server: Any
 
     def do_GET(self) -> None:
-        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.last_body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append((self.command, self.path, self.headers))
         reply = self.server.replies.pop(0) if self.server.replies else Reply(200, body=SECRET)
         if reply.status:
@@ -284,3 +288,90 @@ def test_agent_sends_no_credentials_to_another_address(
     assert vault(f"{command} -check -config={config}").code == 0
     result = vault(f"{command} -check -config={config}", VAULT_ADDR=address)
     assert (result.code, "needs the address of a node" in result.err) == (1, True)
+
+
+def test_redirect_does_not_take_a_contexts_token_elsewhere(server: Any, tmp_path: Path) -> None:
+    store = ContextStore(tmp_path)
+    context = parse_context("prod", {"addresses": server.url}, tmp_path)
+    store.save(context)
+    store.save_token(context, "stored")
+    with serving(socketserver.TCPServer(("127.0.0.1", 0), Recorder)) as other:
+        for origin, code in ((server.url, 0), (f"http://127.0.0.1:{other.server_address[1]}", 2)):
+            server.replies = [Reply(307, (("Location", f"{origin}/v1/kv/b"),))]
+            assert run_cli({}, tmp_path, "read -context=prod -format=raw kv/a").code == code
+    assert not other.requests
+
+
+def test_later_file_replaces_a_key_and_later_pair_adds_to_it(vault: Vault, server: Any, tmp_path: Path) -> None:
+    (tmp_path / "base.json").write_text('{"a": "base", "b": "base", "c": "base"}')
+    (tmp_path / "prod.json").write_text('{"b": "prod"}')
+    assert vault(f"write kv/a a=first @{tmp_path}/base.json @{tmp_path}/prod.json c=last").code == 0
+    assert json.loads(server.last_body) == {"a": "base", "b": "prod", "c": ["base", "last"]}
+
+
+@pytest.mark.parametrize(
+    ("words", "body"),
+    [
+        (["put", "-cas=-1", "kv/a", "b=c"], {"data": {"b": "c"}, "options": {}}),
+        (["metadata", "put", "-max-versions", "-1", "-delete-version-after=-1ns", "kv/a"], {}),
+        (["destroy", "-versions=5, 6", "kv/a"], {"versions": [5, 6]}),
+    ],
+)
+def test_printed_defaults_and_spaces_are_accepted(server: Any, tmp_path: Path, words: list[str], body: object) -> None:
+    mount = {"request_id": "r", "data": {"path": "kv/", "type": "kv", "options": {"version": "2"}}}
+    server.replies = [Reply(200, body=json.dumps(mount).encode()), Reply(204)]
+    assert run_as_vault({"VAULT_ADDR": server.url}, tmp_path, "kv", *words).code == 0
+    assert json.loads(server.last_body) == body
+
+
+@pytest.mark.parametrize("flag", ["-wrap-ttl=", "-timeout=", "-ca-cert=", "-client-cert= -client-key="])
+def test_empty_shared_flag_counts_as_not_given(vault: Vault, flag: str) -> None:
+    assert vault(f"read {flag} -field=a kv/a") == CommandResult(0, "b", "")
+
+
+@pytest.mark.parametrize("name", ["lookup", "renew"])
+def test_empty_token_argument_means_the_callers_token(server: Any, tmp_path: Path, name: str) -> None:
+    run_as_vault({"VAULT_ADDR": server.url}, tmp_path, "token", name, "")
+    assert [path for _, path, _ in server.requests] == [f"/v1/auth/token/{name}-self"]
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "words", "warning"),
+    [
+        (".vault", 'token-helper = "/bin/true"', ["read", "kv/a"], "unknown key 'token-helper'"),
+        (".vault-token", "permission denied", ["read", "kv/a"], "the stored token is malformed"),
+        ("p.hcl", 'path "a" {\n  capabilities = ["reed"]\n}\n', ["policy", "fmt", "p.hcl"], "'reed' is not a"),
+        ("unused", "", ["read", "kv/a "], "white space"),
+        ("unused", "", ["policy", "read", "-format=json", "root"], "the root policy is built in"),
+    ],
+)
+def test_mistake_gets_a_warning(
+    server: Any, tmp_path: Path, file: str, content: str, words: list[str], warning: str
+) -> None:
+    (tmp_path / file).write_text(content)
+    with contextlib.chdir(tmp_path):
+        result = run_as_vault({"VAULT_ADDR": server.url}, tmp_path, *words)
+    assert (result.code, warning in result.err) == (0, True), result
+
+
+def test_formatter_knows_the_servers_capabilities() -> None:
+    assert {*rules.Capability, *rules._IGNORED_CAPABILITIES} == policy_format.CAPABILITIES
+
+
+def test_own_command_warns_that_it_ignores_the_agent(server: Any, tmp_path: Path) -> None:
+    variables = {"VAULT_ADDR": server.url, "VAULT_AGENT_ADDR": f"{server.url}/agent"}
+    result = run_as_vault(variables, tmp_path, "operator", "attention", "-output-curl-string")
+    assert f"ignores VAULT_AGENT_ADDR, and goes to {server.url}" in result.err
+
+
+def test_root_policy_is_listed_last_and_a_yaml_field_ends_its_line(vault: Vault, server: Any) -> None:
+    server.replies = [Reply(200, body=b'{"request_id": "r", "data": {"keys": ["default", "root", "web"]}}')]
+    assert vault("policy list").out == "default\nweb\nroot\n"
+    assert vault("read -format=yaml -field=a kv/a").out == "b\n"
+
+
+def test_token_that_the_helper_cannot_store_is_printed(vault: Vault, server: Any, tmp_path: Path) -> None:
+    (tmp_path / ".vault").write_text('token_helper = "/bin/false"')
+    server.replies = [Reply(200, body=b'{"request_id": "r", "auth": {"client_token": "issued"}}')]
+    result = vault("login -method=userpass username=amy password=long")
+    assert (result.code, "issued" in result.out) == (1, True)
