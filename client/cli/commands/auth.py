@@ -185,6 +185,7 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     path = _strip_auth_prefix(path)
     app.confirm(f"This revokes every token issued by auth/{path}/ and permanently destroys its data.", yes=yes)
     app.delete(f"sys/auth/{path}")
+    app.print_target()
     app.print_message("Disabled.", vault=f"Success! Disabled the auth method (if it existed) at: {path}/")
 
 

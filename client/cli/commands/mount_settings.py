@@ -138,6 +138,7 @@ def move_mount(app: App, kind: str, source: str, destination: str) -> None:
     """Move a mount, and print the result. kind: Vault's words for the mount."""
     migration = app.write("sys/remount", {"from": source, "to": destination}).get("migration_id")
     text = f"{kind} {source.strip('/')}/ to {destination.strip('/')}/, with migration ID {migration}"
+    app.print_target()
     app.print_message(
         f"Moved to {destination.strip('/')}/.", vault=f"Started moving {text}\nSuccess! Finished moving {text}"
     )

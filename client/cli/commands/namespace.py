@@ -129,6 +129,7 @@ def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     check_paths(app, PathUse.RECURSIVE, path)
     app.confirm(f"This permanently destroys everything in the namespace {path.strip('/')}/.", yes=yes)
     app.delete(_path(path))
+    app.print_target()
     app.print_message("Deleted.", vault=f"Success! Namespace deleted at: {path.strip('/')}/")
 
 

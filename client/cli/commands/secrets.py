@@ -132,4 +132,5 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     check_paths(app, PathUse.RECURSIVE, path)
     app.confirm(f"This permanently destroys everything under {path.strip('/')}/.", yes=yes)
     app.delete(f"sys/mounts/{path.strip('/')}")
+    app.print_target()
     app.print_message("Disabled.", vault=f"Success! Disabled the secrets engine (if it existed) at: {path.strip('/')}/")

@@ -249,5 +249,6 @@ def _run(
             )
         finally:
             line.end()
+    app.print_target()
     app.show(as_json(report), lambda: as_text(report))
     return 0 if report.complete else EXIT_REMOTE

@@ -46,6 +46,7 @@ def revoke_leases(app: App, *, prefix: str, dry_run: bool, yes: bool) -> None:
         leases = _list_leases(client, prefix)
         ids = [lease["lease_id"] for lease in leases if not lease["skipped"]]
         if dry_run or not ids:
+            app.print_target()
             app.show({"leases": leases, "revoked": [], "remaining": ids}, lambda: _format(leases))
             return
         click.echo(_format(leases), err=True)
@@ -53,6 +54,7 @@ def revoke_leases(app: App, *, prefix: str, dry_run: bool, yes: bool) -> None:
         _revoke(app, client, ids)
         remaining = sorted({lease["lease_id"] for lease in _list_leases(client, prefix)}.intersection(ids))
     revoked = sorted(set(ids).difference(remaining))
+    app.print_target()
     app.show({"leases": leases, "revoked": revoked, "remaining": remaining}, lambda: f"Revoked: {len(revoked):,}.")
     if remaining:
         app.warn(f"Leases remain ({len(remaining):,}): check their external systems, and run the command again.")

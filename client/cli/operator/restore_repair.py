@@ -104,6 +104,7 @@ def repair(
             findings = [finding for finding in findings if dismiss and finding["action"] not in _NOT_DISMISSIBLE]
         if dry_run:
             result = {"findings": findings, "remaining": findings, "differences": report.differences}
+            app.print_target()
             app.show(result, lambda: _summarize(_format(findings) if findings else "", report.differences))
             return
         differences = report.differences if keep_restored else _select(report.differences, options)
@@ -124,6 +125,7 @@ def repair(
     remaining = [finding for finding in unresolved if finding["id"] in confirmed]
     outcome = f"{'Dismissed' if discards else 'Repaired'}: {max(len(selected) - len(remaining), 0):,}."
     result = {"findings": selected, "remaining": remaining, "differences": report.differences}
+    app.print_target()
     app.show(result, lambda: _summarize(outcome if selected else "", report.differences))
     if remaining:
         app.caution(

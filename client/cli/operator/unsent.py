@@ -107,6 +107,7 @@ def apply(app: App, path: str, force: bool, yes: bool, recover_as: str = "") -> 
     summary = f"Changes re-applied: {len(applied)}. Skipped: {skipped_count}."
     if skipped_count > len(skipped):
         summary += f" The first {len(skipped)} follow; `unsent list` shows all of them."
+    app.print_target()
     app.show(
         {"data": {"applied": applied, "skipped": skipped, "skipped_count": skipped_count}},
         lambda: f"{summary}\n\n{_table(skipped)}" if skipped else summary,
@@ -128,6 +129,7 @@ def discard(app: App, yes: bool) -> None:  # noqa: FBT001
     app.confirm("Changes that have not been re-applied are permanently lost.", yes=yes)
     with app.client() as client:
         client.logical.delete(_UNSENT)
+    app.print_target()
     app.print_message("The unsent changes were discarded.")
 
 

@@ -28,6 +28,7 @@ def test_context_serves_a_session_from_login_to_revocation(running: Running, tmp
     holdfast("login", "-", stdin=token)
     variables = holdfast("run", "-secret=secret/contexts", "--", "env").stdout
     assert "VALUE=1" in variables.splitlines()
+    assert "HOLDFAST_RUN_CONTEXT=prod" in variables.splitlines()
     assert token not in variables
     template = {"contents": "text", "destination": str(tmp_path / "out"), "command": "echo $HOLDFAST_CONTEXT"}
     (tmp_path / "agent.json").write_text(json.dumps({"template": [template]}))

@@ -1,6 +1,7 @@
 """Contexts: which one applies, where their tokens go, and their files."""
 
 import asyncio
+import functools
 import io
 import itertools
 import json
@@ -13,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
+from unittest import mock
 
 import pytest
 from support.fakes.fake_server import TOKEN, FakeNode
@@ -22,6 +24,7 @@ from holdfast.client.agent.program import connection_variables
 from holdfast.client.cli.app import App
 from holdfast.client.cli.completion.commands import completions, read_typed
 from holdfast.client.cli.main import cli, run
+from holdfast.client.cli.requests import consequences
 from holdfast.client.config import TOKEN_FILE_NAME, write_token_file
 from holdfast.client.contexts.model import parse_context
 from holdfast.client.contexts.store import ContextStore
@@ -358,3 +361,109 @@ def test_vault_command_ignores_contexts(store: ContextStore, shell: Shell) -> No
 )
 def test_names_complete(store: ContextStore, tmp_path: Path, line: str, names: list[str]) -> None:
     assert [item.value for item in completions(read_typed(line), cli, App(environment={}, home=tmp_path))] == names
+
+
+@pytest.fixture
+def strict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.client.cli.doubtful.ask_strict_requests", lambda _app: True)
+
+
+DOUBTFUL_TARGETS = [
+    ("", {"HOLDFAST_CONTEXT": "prod", "VAULT_ADDR": FOREIGN}, "VAULT_ADDR names another cluster"),
+    ("-context=prod", {"HOLDFAST_ADDR": "unix:///other"}, "HOLDFAST_ADDR names another cluster"),
+    ("-context=prod", {"HOLDFAST_NAMESPACE": "team"}, "HOLDFAST_NAMESPACE names another namespace"),
+    ("", {"HOLDFAST_CONTEXT": ""}, "HOLDFAST_CONTEXT is empty"),
+    ("", {"HOLDFAST_ADDR": " "}, "HOLDFAST_ADDR is empty"),
+]
+
+
+@pytest.mark.parametrize(("flag", "environment", "problem"), DOUBTFUL_TARGETS)
+def test_doubtful_target_is_named_in_a_warning(
+    prod: Shell, monkeypatch: pytest.MonkeyPatch, flag: str, environment: dict[str, str], problem: str
+) -> None:
+    monkeypatch.setattr("holdfast.client.cli.doubtful.ask_strict_requests", lambda _app: False)
+    outcome = prod(f"kv put {flag} secret/a x=1", **environment)
+    assert outcome.code == 0
+    assert re.match(f"Warning: {problem}.* the context prod, root namespace", outcome.err)
+
+
+@pytest.mark.usefixtures("strict")
+@pytest.mark.parametrize(("flag", "environment", "problem"), DOUBTFUL_TARGETS)
+def test_doubtful_target_stops_only_a_change_under_strict_requests(
+    prod: Shell, flag: str, environment: dict[str, str], problem: str
+) -> None:
+    assert prod("kv put secret/a x=1").code == 0
+    stopped = prod(f"kv put {flag} secret/a x=2", **environment)
+    assert (stopped.code, problem in stopped.err) == (1, True)
+    assert prod(f"kv get {flag} -field=x secret/a", **environment)[:2] == (0, "1")
+    for line in ("migrate deactivate", "write sys/leases/revoke-prefix/a b=c", "lease revoke a/b", "operator seal"):
+        assert "strict_requests" not in prod(f"{line} {flag}", **environment).err
+
+
+@pytest.mark.usefixtures("strict")
+def test_variables_that_agree_or_are_overridden_by_their_flag_get_no_warning(prod: Shell, node: FakeNode) -> None:
+    for flags, environment in [
+        ("", {"VAULT_ADDR": f"https://{node.address}/", "VAULT_TOKEN": "other", "VAULT_NAMESPACE": "root"}),
+        (f"-address={node.address} -namespace=root", {"VAULT_ADDR": FOREIGN, "VAULT_NAMESPACE": "team"}),
+        ("-context=prod", {"HOLDFAST_ADDR": ""}),
+    ]:
+        assert prod(f"kv put {flags} secret/a x=1", HOLDFAST_CONTEXT="prod", **environment)[::2] == (0, "")
+
+
+def test_every_command_with_a_consequence_exists() -> None:
+    for groups in consequences.COMMANDS.values():
+        for line in (f"{group} {name}" for group, names in groups.items() for name in names.split()):
+            assert functools.reduce(lambda group, word: group.part(word), line.split(), cli) is not None, line
+
+
+def test_context_of_run_replaces_only_the_selection_of_the_command(store: ContextStore, tmp_path: Path) -> None:
+    def choose(program: str, **more: str) -> str:
+        return configure(program, tmp_path, {}, {"HOLDFAST_RUN_CONTEXT": "b", **more}).context
+
+    store.select("a")
+    assert choose("kv get") == "b"
+    assert choose("kv get", HOLDFAST_CONTEXT="a") == "a"
+    assert [choose("kv get", VAULT_ADDR=FOREIGN), choose("agent"), choose("sdk")] == ["", "", ""]
+    assert ClientConfig.from_context(None, {"HOLDFAST_RUN_CONTEXT": "b"}, home=tmp_path).context == "a"
+
+
+def test_print_token_never_prints_the_token_of_another_cluster(store: ContextStore, shell: Shell) -> None:
+    store.select("a")
+    assert shell("print token")[:2] == (1, "")
+    assert shell("print token", HOLDFAST_NAMESPACE="conflicting")[:2] == (1, "")
+    assert shell("print token", HOLDFAST_CONTEXT="b", VAULT_TOKEN="other")[:2] == (1, "")
+    assert shell("print token", HOLDFAST_TOKEN="own")[:2] == (0, "own\n")
+
+
+@pytest.mark.usefixtures("store")
+def test_replacing_a_context_names_each_change(shell: Shell) -> None:
+    assert shell("context set a -address=127.0.0.1:1").err.splitlines() == [
+        "Changed addresses from 127.0.0.1:1,127.0.0.1:2 to 127.0.0.1:1.",
+        "Warning: namespace was team-a, and is removed, because this command replaces all settings.",
+    ]
+    assert shell("context set a -address=127.0.0.1:1").err == ""
+
+
+@pytest.mark.parametrize(
+    ("line", "environment"),
+    [
+        ("status", {}),
+        ("secrets disable kv", {}),
+        ("namespace delete web", {}),
+        ("migrate deactivate", {"BAO_ADDR": "b"}),
+    ],
+)
+def test_target_without_a_context_is_its_address_and_namespace(
+    shell: Shell, node: FakeNode, line: str, environment: dict[str, str]
+) -> None:
+    variables = {"HOLDFAST_ADDR": node.address, "HOLDFAST_CACERT": str(node.ca_file), "HOLDFAST_NAMESPACE": "team"}
+    outcome = shell(line, typed="no\n", HOLDFAST_TOKEN=TOKEN, **variables, **environment)
+    assert outcome.err.startswith(f"Target: https://{node.address}, namespace team\n")
+    assert "Target" not in outcome.out
+
+
+def test_commands_work_without_a_home_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Path, "home", mock.Mock(side_effect=RuntimeError))
+    for vault_name in ("", "vault"):
+        assert App(environment={}, vault_name=vault_name).config().token == ""
+    assert ClientConfig.from_environment({}).token == ""
