@@ -63,16 +63,30 @@ class Product:
         """Run the cases between those that initialize the server and those that replace its keys."""
         observed: dict[str, Observation] = {}
         self._run_all(corpus.FIRST, observed)
-        self._api.token = json.loads((self._directory / "shared/init.json").read_text())["root_token"]
-        self._environment["VAULT_TOKEN"] = self._api.token
+        self._prepare(json.loads((self._directory / "shared/init.json").read_text())["root_token"])
+        self._run_all(corpus.WITHOUT_AUDIT, observed)
+        self._run_audited(cases, observed)
+        self._run_all(corpus.LAST, observed)
+        return observed
+
+    def observe_alone(self, cases: Sequence[Case]) -> dict[str, Observation]:
+        """Initialize the server without its command, and run only these cases."""
+        keys = self._api.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self._api.call("PUT", "sys/unseal", {"key": keys["keys_base64"][0]})
+        self._prepare(keys["root_token"])
+        observed: dict[str, Observation] = {}
+        self._run_audited(cases, observed)
+        return observed
+
+    def _prepare(self, root_token: str) -> None:
+        self._api.token = self._environment["VAULT_TOKEN"] = root_token
         eventually(lambda: self._api.request("GET", "sys/mounts").ok, "the server is active")
         objects.prepare(self._api)
-        self._run_all(corpus.WITHOUT_AUDIT, observed)
+
+    def _run_audited(self, cases: Sequence[Case], observed: dict[str, Observation]) -> None:
         self._api.write("sys/audit/requests", type="file", options={"file_path": str(self._log)})
         self._run_all(cases, observed)
         self._api.call("DELETE", "sys/audit/requests")
-        self._run_all(corpus.LAST, observed)
-        return observed
 
     def _run_all(self, cases: Iterable[Case], observed: dict[str, Observation]) -> None:
         for case in cases:
