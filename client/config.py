@@ -184,7 +184,7 @@ class ClientConfig:
         if env.get(CONTEXT_VARIABLE, "").strip() and (chosen := _read_context(None, env, home, overrides)):
             return cls(**chosen)
         settings = read_settings(env, overrides)
-        if overrides.get("addresses") is None and not _has_tls_pipe(settings):
+        if overrides.get("addresses") is None and not has_tls_pipe(settings):
             settings["ports"] = _find_port_choice(env)
         if not settings.get("token"):
             settings["token"] = read_token_file((home or find_home()) / TOKEN_FILE_NAME)
@@ -281,8 +281,8 @@ def lookup(environment: Mapping[str, str], name: str) -> str:
     )
 
 
-def _has_tls_pipe(settings: Mapping[str, Any]) -> bool:
-    """Return whether a TLS file can be read only once, which leaves nothing for the probe of the port."""
+def has_tls_pipe(settings: Mapping[str, Any]) -> bool:
+    """Return whether a TLS file can be read only once, which leaves nothing for a probe."""
     paths = filter(None, map(settings.get, ("ca_file", "client_cert_file", "client_key_file")))
     try:
         return any(Path(path).is_fifo() for path in paths)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import enum
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from holdfast.client.config import has_tls_pipe
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
@@ -43,4 +45,9 @@ def ask_strict_requests(app: App) -> bool:
     from holdfast.client.agent.vault_mode import ask_setting
     from holdfast.client.transport.dialer import STRICT_REQUESTS_HEADER
 
-    return bool(ask_setting(STRICT_REQUESTS_HEADER, app.config(), verify=not app.skips_verification()))
+    config = app.config()
+    verify = not app.skips_verification()
+    if has_tls_pipe(vars(config)):  # only the command's own connection may read it, and this request has no secret
+        config = replace(config, ca_file=None, client_cert_file=None, client_key_file=None)
+        verify = False
+    return bool(ask_setting(STRICT_REQUESTS_HEADER, config, verify=verify))
