@@ -45,6 +45,9 @@ SAMPLED = ("denied_parameters", "min_wrapping_ttl")
 CLEARING = {"allowed_parameters.size=[]", "required_parameters=[]", "denied_parameters.size[0]=[]"}
 """The empty lists to which the manual gives a meaning."""
 
+WIDER_THAN_VAULT = {"denied_parameters": {"denied_parameters.size[0]=[]"}}
+"""`[[]]` denies only the empty list. In a JSON policy, Vault denies other values too."""
+
 PROBES = {
     "a write without size": ("POST", "item", {"color": "red"}, {}),
     "a small write": ("POST", "item", {"size": "small"}, {}),
@@ -136,4 +139,5 @@ def test_empty_value_drops_no_restriction_silently(key: str, subjects: tuple[Sub
         on_vault = vault.find_rights(policy) if gained and key in IN_VAULT else None
         if on_vault is not None and gained - on_vault:
             wider_than_vault[case] = gained - on_vault
-    assert (silent, wider_than_vault) == ({}, {})
+    assert not silent
+    assert wider_than_vault.keys() == WIDER_THAN_VAULT.get(key, set()), wider_than_vault
