@@ -25,7 +25,7 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
     rest = path.strip("/")
     if not mount.strip("/"):
         mount, _, rest = rest.partition("/")
-    if not mount.strip("/") or not (rest or whole_mount):
+    if not mount.replace("/", "").strip() or not (rest or whole_mount):
         raise LocalError(
             "the path does not name a secret. Include the mount, as in secret/myapp/db, or specify the mount"
             " with -mount.",

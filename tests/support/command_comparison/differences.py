@@ -38,6 +38,8 @@ _PHRASES = re.compile(
 
 def find_differences(vault: Observation, ours: Observation) -> Iterator[str]:
     """Yield each difference as `aspect: detail`."""
+    if "Traceback (most recent call last)" in ours.err:
+        yield f"crash: {ours.err}"
     if vault.code != ours.code:
         yield f"exit code: {ours.code} instead of {vault.code}"
     yield from (f"output: {detail}" for detail in _compare_output(vault.out, ours.out))

@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import traceback
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from string import Template
@@ -113,7 +114,10 @@ class Product:
     def _execute(self, script: str, environment: dict[str, str]) -> CommandResult:
         if self._is_ours and _ONE_COMMAND.fullmatch(script):  # saves the start of a process
             words = shlex.split(Template(script).substitute(environment))
-            return run_as_vault(environment, Path(environment["HOME"]), *words[1:])
+            try:
+                return run_as_vault(environment, Path(environment["HOME"]), *words[1:])
+            except Exception:  # noqa: BLE001  as the process would end
+                return CommandResult(1, "", traceback.format_exc(-3))
         result = subprocess.run(
             ["bash", "-c", script],
             env=environment,

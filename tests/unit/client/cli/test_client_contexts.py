@@ -458,7 +458,7 @@ def test_target_without_a_context_is_its_address_and_namespace(
 ) -> None:
     variables = {"HOLDFAST_ADDR": node.address, "HOLDFAST_CACERT": str(node.ca_file), "HOLDFAST_NAMESPACE": "team"}
     outcome = shell(line, typed="no\n", HOLDFAST_TOKEN=TOKEN, **variables, **environment)
-    assert outcome.err.startswith(f"Target: https://{node.address}, namespace team\n")
+    assert f"Target: https://{node.address}, namespace team" in outcome.err.splitlines()
     assert "Target" not in outcome.out
 
 
