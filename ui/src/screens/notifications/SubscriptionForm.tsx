@@ -81,14 +81,14 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
         <div class="grid">
           <TextArea
             label="Types"
-            hint="One per line, such as kv-v2/data-* or attention/*. Leave empty for all."
+            hint="One per line, such as kv-v2/data-* or attention/*. Enter * for all."
             mono
             rows={3}
             {...field("types")}
           />
           <TextArea
             label="Paths"
-            hint="One per line, such as secret/shop/*. Leave empty for all."
+            hint="One per line, such as secret/shop/*. Enter * for all."
             mono
             rows={3}
             {...field("paths")}
