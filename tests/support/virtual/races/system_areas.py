@@ -263,6 +263,7 @@ _SETTINGS = [
     *_life_cycle("sys/config/ui/headers/X-Site", values="a"),
     *_life_cycle("sys/config/auditing/request-headers/X-Site", hmac=True),
     write("sys/config/vault-mode", enabled=True).undone(),
+    write("sys/config/strict-requests", enabled=True).undone(),
     write("sys/internal/counters/config", retention_months=50),
     write("identity/entity/name/ada"),
     write("sys/audit/a", type="file", options={"file_path": "stdout"}),
