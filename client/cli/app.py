@@ -56,6 +56,9 @@ class App(Target):
 
     def grpc_client(self, **overrides: Any) -> Client:
         """Return the client of `holdfast`, which also has the typed calls, such as `kv` and `sys`."""
+        from holdfast.client.cli.requests.grpc_import import import_grpc
+
+        import_grpc()
         from holdfast.client.cli.requests.command_client import CommandClient, Output
 
         outputs = [output for output in Output if self.settings.get(f"output_{output.value}")]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import ssl
 import sys
 from importlib.util import find_spec
 from pathlib import Path
@@ -32,6 +31,8 @@ def default_roots() -> list[str]:
 
 
 def _system_roots() -> list[str]:
+    import ssl  # slow to import, and not needed with a configured CA
+
     openssl = ssl.get_default_verify_paths()
     file = os.environ.get("SSL_CERT_FILE")
     directories = os.environ.get("SSL_CERT_DIR") or openssl.openssl_capath

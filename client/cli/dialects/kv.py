@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.input.paths import PathUse, check_paths
-from holdfast.client.cli.kv.paths import mount_and_path
 
 if TYPE_CHECKING:
     from holdfast.client.cli.app import App
@@ -62,6 +61,8 @@ class KvDialect(Protocol):
 
 def kv_dialect(app: App, use: PathUse, mount: str, path: str) -> KvDialect:
     """Check a path, and return the commands for it. Raises LocalError if it names no secret, except for a list."""
+    from holdfast.client.cli.kv.paths import mount_and_path
+
     mount_and_path(mount, path, whole_mount=use is PathUse.LIST)
     check_paths(app, use, path, mount=mount)
     if app.follows(Difference.REQUESTS):

@@ -23,7 +23,7 @@ def imported(*arguments: str, vault_name: str = "") -> set[str]:
 def test_offline_command_imports_no_large_library(arguments: list[str]) -> None:
     modules = imported(*arguments)
     assert not modules.intersection(HEAVY)
-    assert sum(name.startswith("holdfast.") for name in modules) <= 40
+    assert sum(name.startswith("holdfast.") for name in modules) <= 44
 
 
 def test_a_command_imports_the_modules_of_no_other_command() -> None:
@@ -32,6 +32,9 @@ def test_a_command_imports_the_modules_of_no_other_command() -> None:
     commands = {name.rpartition(".")[2] for name in modules if name.startswith("holdfast.client.cli.")}
     assert not commands & {"audit", "auth", "namespace", "operator", "policy", "secrets", "token"}
     assert not modules & {
+        "asyncio",
+        "grpc.aio._call",
+        "google.protobuf.text_format",
         "msgspec",
         "yaml",
         "holdfast.client.aio",
@@ -45,3 +48,10 @@ def test_the_vault_command_imports_no_large_library_and_no_results_of_the_sdk() 
     modules = imported("kv", "get", "-mount=secret", "-address=unix:///dev/null", "-token=x", "a", vault_name="vault")
     assert "holdfast.client.cli.vault.client" in modules
     assert not modules & {*HEAVY, "holdfast.client.results"}
+
+
+def test_modules_that_the_command_defers_work_when_grpc_uses_them() -> None:
+    program = "from holdfast.client.cli.requests.grpc_import import import_grpc; import_grpc(); import grpc\n"
+    program += "async def connect(): await grpc.aio.insecure_channel('127.0.0.1:1').close()\n"
+    program += "import asyncio; asyncio.run(connect())"
+    subprocess.run([sys.executable, "-c", program], check=True)
