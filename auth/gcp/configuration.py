@@ -119,7 +119,12 @@ _PARAMETERS: Mapping[str, Field] = {
             "crm": Text("The Resource Manager API, for add_group_aliases.", default=None),
         },
     ),
-    "credentials": JsonText("JSON key file of the service account that calls these APIs.", secret=True, default=None),
+    "credentials": JsonText(
+        "JSON key file of the service account that calls these APIs.",
+        secret=True,
+        default=None,
+        if_empty=IfEmpty.EVERYTHING,
+    ),
     "google_certs_endpoint": Text("Ignored, as in Vault.", deprecated="custom_endpoint"),
     **parameters(Config),
 }

@@ -538,7 +538,8 @@ class _Roles(Roles[Role]):
         """Build the role, accepting the deprecated names of its bindings."""
         data = dict(ctx.data)
         for old, new in _OLDER_NAMES.items():
-            data[old] = data[old] if any(data[old] or ()) else None
+            if data[new] and not any(data[old] or ()):
+                continue  # a client may send both names, and leave the deprecated one blank
             if data[old] and data[new]:
                 raise InvalidArgument(f"{old} is the deprecated name of {new}: send only {new}", field=old)
             data[new] = data[old] or data[new]

@@ -236,14 +236,23 @@ class Defaulted(Text):
 
 @dataclass(frozen=True, kw_only=True)
 class JsonText(Text):
-    """A JSON object, sent as an object or as a string and parsed to compact JSON; "" if omitted."""
+    """A JSON object, sent as an object or as a string and parsed to compact JSON; "" if omitted.
 
+    if_empty: what "" means. With `IfEmpty.EVERYTHING`, a string of white space is rejected instead of read as "".
+    """
+
+    if_empty: IfEmpty | None = None
     bytes_max: int = 64 * 1024
     kind: ClassVar[str] = "JSON object"
 
     def read(self, value: Any, name: str) -> Any:
         if isinstance(value, str):
             text = super().read(value, name).removeprefix("\ufeff").strip()
+            if value and not text and self.if_empty is IfEmpty.EVERYTHING:
+                raise InvalidArgument(
+                    f'{name} has only white space: check for an unset variable, or send "" if it should be empty',
+                    field=name,
+                )
             if not text:
                 return ""
             value = json_codec.parse_object(text.encode(errors="surrogatepass"), field=name)

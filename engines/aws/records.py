@@ -100,7 +100,9 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
         ),
         Stored(parameter="credential_type"),
     ]
-    policy_document: Annotated[str, JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240)] = ""
+    policy_document: Annotated[
+        str, JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240, if_empty=IfEmpty.EVERYTHING)
+    ] = ""
     policy_arns: Annotated[
         tuple[str, ...],
         Texts("The ARNs of managed IAM policies for the credentials.", if_empty=IfEmpty.EVERYTHING, keeps_blank=True),

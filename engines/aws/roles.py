@@ -9,6 +9,7 @@ from holdfast.common import insecure
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
+    IfEmpty,
     OperationSpec,
     PathSpec,
     Response,
@@ -29,6 +30,7 @@ _ROLE: Mapping[str, Field] = {
         deprecated="policy_document",
         bytes_max=10_240,
         default=None,
+        if_empty=IfEmpty.EVERYTHING,
     ),
     "arn": Text(
         "The ARN of an IAM policy or role, under its name in older Vault versions.",

@@ -79,7 +79,9 @@ _NO_CREDENTIALS = (
 )
 
 _CONFIG: Mapping[str, Field] = {
-    "credentials": JsonText("The JSON key file of the engine's service account.", secret=True, default=None),
+    "credentials": JsonText(
+        "The JSON key file of the engine's service account.", secret=True, default=None, if_empty=IfEmpty.EVERYTHING
+    ),
     **parameters(PendingConfig),
 }
 _IMPERSONATED: Mapping[str, Field] = {
@@ -88,7 +90,7 @@ _IMPERSONATED: Mapping[str, Field] = {
         default=None,
     ),
     "token_scopes": Texts(
-        "The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None, if_empty=IfEmpty.NOTHING
+        "The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None, if_empty=IfEmpty.EVERYTHING
     ),
     "ttl": Duration("The TTL of access tokens. Defaults to one hour.", maximum=12 * 3600),
 }

@@ -287,6 +287,8 @@ class LdapEngine:
         values, dns = msgspec.structs.asdict(role), dict[str, set[str]]()
         for parameter in ("creation_ldif", "deletion_ldif", "rollback_ldif"):
             values[parameter] = ldif.decode_if_base64(values[parameter])
+            if not values[parameter] and parameter != "rollback_ldif":
+                raise InvalidArgument(f"{parameter} has only white space: check for an unset variable", field=parameter)
             if values[parameter]:
                 entries = ldif.parse(values[parameter], parameter)
                 steps = ldif.render(entries, _template_data(ctx, "role", "user", "password", ctx.now), parameter)

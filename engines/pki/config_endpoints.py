@@ -39,7 +39,7 @@ class _SpelledDuration(Duration):
 URL_FIELDS: Mapping[str, Field] = {
     **{
         name: Texts(
-            f"The URLs of the {name.replace('_', ' ')}.", default=None, distinct=False, if_empty=IfEmpty.NOTHING
+            f"The URLs of the {name.replace('_', ' ')}.", default=None, distinct=False, if_empty=IfEmpty.EVERYTHING
         )
         for name in URLS
     },

@@ -161,6 +161,7 @@ class Role(Record, frozen=True, kw_only=True):
         _AsWritten(
             'The allowed types of common name. "disabled" allows any.',
             choices=("email", "hostname", "disabled"),
+            if_empty=IfEmpty.EVERYTHING,
         ),
     ] = ("email", "hostname")
     policy_identifiers: Annotated[

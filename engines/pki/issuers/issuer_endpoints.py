@@ -95,7 +95,7 @@ UPDATE_FIELDS: Mapping[str, Field] = {
             f"The issuer's own URLs of the {name.replace('_', ' ')}, overriding config/urls.",
             default=None,
             distinct=False,
-            if_empty=IfEmpty.NOTHING,
+            if_empty=IfEmpty.EVERYTHING,
         )
         for name in URLS
     },
