@@ -1,7 +1,7 @@
 mount: kubernetes
 objects:
   config:
-    base: {kubernetes_host: $URL}
+    base: {kubernetes_host: $URL, service_account_jwt: token}
   roles/sample:
     base: {allowed_kubernetes_namespaces: [Two, "one-*"], service_account_name: web}
     values:
