@@ -21,6 +21,7 @@ assert boto3.Session().get_credentials().access_key == "AKIDOWN"
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_application_reads_its_secret_and_still_reaches_s3(tmp_path: Path) -> None:
     with running_cluster(1) as running, moto_server() as aws:
         aws.client("s3").create_bucket(Bucket="uploads", CreateBucketConfiguration={"LocationConstraint": REGION})

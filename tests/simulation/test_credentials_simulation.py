@@ -9,9 +9,8 @@ from support.virtual.credentials_sim.world import World
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize(
-    "seed", [4, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (1, 2, 3, 24, 101))]
-)
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("seed", [1, 2, 3, 4, 24, 101])
 def test_servers_accept_exactly_the_valid_credentials(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()

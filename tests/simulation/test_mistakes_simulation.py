@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 from mutants.replication_simulation import mutate
 from mutants.reverted_fixes import REVERTED_FIXES
+from support.seeds import sample_seeds
 from support.virtual.replication_sim.mistakes.run import HANDOVER_EVERY, run_seed
 
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 
 
-@pytest.mark.parametrize("seed", [*range(10), HANDOVER_EVERY - 1, 2 * HANDOVER_EVERY - 1])
+@pytest.mark.parametrize("seed", sample_seeds([HANDOVER_EVERY - 1, *range(10), 2 * HANDOVER_EVERY - 1], in_ci=5))
 def test_a_seed_violates_no_invariant(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()

@@ -139,6 +139,7 @@ def test_no_election_during_leader_lease() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_no_election_during_leader_lease_with_mixed_timeouts() -> None:
     """Every start draws another timeout. A tolerance of 0 is the timing of 0.2.0; `released` nodes are 0.1.0."""
     reads = elections = 0

@@ -43,6 +43,7 @@ print(story.world.trace.digest)
 """
 
 
+@pytest.mark.exhaustive
 def test_seed_is_deterministic_across_processes() -> None:
     """The result must not depend on Python's set order."""
     digests = []

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.seeds import sample_seeds
 from support.virtual.replication_sim import recovery, topology
 from support.virtual.replication_sim.run import run_seed, set_up
 from support.virtual.replication_sim.runner import simulate
@@ -15,7 +16,7 @@ from support.virtual.replication_sim.world import World
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sample_seeds(range(10), in_ci=4))
 def test_a_seed_violates_no_invariant(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()

@@ -9,7 +9,7 @@ from holdfast.storage.transaction import Transaction
 @pytest.mark.parametrize("workload", WORKLOADS)
 @pytest.mark.parametrize(
     "seeds",
-    [range(30), pytest.param(range(30, 400), marks=[pytest.mark.slow, pytest.mark.exhaustive])],
+    [range(12), pytest.param(range(12, 400), marks=[pytest.mark.slow, pytest.mark.exhaustive])],
     ids=["few", "many"],
 )
 def test_concurrent_requests_are_serializable(workload: str, seeds: range) -> None:

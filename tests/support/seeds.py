@@ -1,6 +1,10 @@
 """The seeds of a generated test. `make NAME SEEDS=…` passes them to pytest as HOLDFAST_SEEDS."""
 
 import os
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
 
 SEEDS_VARIABLE = "HOLDFAST_SEEDS"
 
@@ -17,3 +21,10 @@ def select_seeds(default_count: int) -> range:
     if not seeds:
         raise ValueError(f"{SEEDS_VARIABLE}={requested_seeds()} selects no seed")
     return seeds
+
+
+def sample_seeds(seeds: Iterable[int], *, in_ci: int) -> list[Any]:
+    """Return seeds as a test's parameters. All but the first `in_ci` are exhaustive, unless seeds were requested."""
+    if requested_seeds():
+        return list(seeds)
+    return [seed if at < in_ci else pytest.param(seed, marks=pytest.mark.exhaustive) for at, seed in enumerate(seeds)]

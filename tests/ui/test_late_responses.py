@@ -103,6 +103,7 @@ def test_guided_check_cleans_up_with_its_operators_token(ui: Ui, api: Api) -> No
     assert len(guided.read("pki/certs/revoked?list=true")["keys"]) == 1
 
 
+@pytest.mark.exhaustive
 def test_guided_cleanup_prompts_only_its_operator(ui: Ui, api: Api) -> None:
     rule = f'path "pki/revoke" {{ capabilities = ["update"] {CONDITIONS["approval"]} }}'
     guided = preview_as_operator(ui, api, "ca", CA_INPUTS, rule)

@@ -143,6 +143,7 @@ def test_kept_session_spans_tabs_and_a_key_rotation_until_logout(ui: Ui, tenant:
     assert silent_error(ui, wiki) == "login_required"
 
 
+@pytest.mark.exhaustive
 def test_prompt_and_max_age_limit_the_use_of_a_session(ui: Ui, tenant: Tenant) -> None:
     tenant.write(PROVIDER, keep_session=True)
     wiki = tenant.register("wiki")
@@ -218,6 +219,7 @@ def test_logout_reports_a_failed_revocation(ui: Ui, tenant: Tenant) -> None:
     assert silent_error(ui, wiki) == "login_required"
 
 
+@pytest.mark.exhaustive
 def test_login_that_awaits_consent_ends_when_idle(ui: Ui, tenant: Tenant) -> None:
     tenant.register("wiki").begin(ui, prompt="consent")
     log_in(ui)
@@ -299,6 +301,7 @@ def log_in_upstream(ui: Ui, tenant: Tenant) -> None:
     assert (received["prompt"], received["max_age"]) == ("login", "0")
 
 
+@pytest.mark.exhaustive
 def test_login_through_an_upstream_provider(ui: Ui, tenant: Tenant) -> None:
     log_in_upstream(ui, tenant)
 
@@ -364,6 +367,7 @@ def test_login_with_each_kind_of_token(ui: Ui, tenant: Tenant) -> None:
     assert tenant.is_valid(own["client_token"]), "the page revokes only the tokens of its own logins"
 
 
+@pytest.mark.exhaustive
 def test_form_has_the_field_names_of_earlier_releases(ui: Ui, tenant: Tenant) -> None:
     wiki = tenant.register("wiki")
     wiki.begin(ui)
@@ -374,6 +378,7 @@ def test_form_has_the_field_names_of_earlier_releases(ui: Ui, tenant: Tenant) ->
     wiki.finish(ui)
 
 
+@pytest.mark.exhaustive
 def test_login_with_kerberos(ui: Ui, tenant: Tenant, tmp_path: Path) -> None:
     service = "HTTP/127.0.0.1"
     keytab = tmp_path / "browser.keytab"
@@ -402,6 +407,7 @@ def test_login_with_kerberos(ui: Ui, tenant: Tenant, tmp_path: Path) -> None:
         wiki.finish(tab)
 
 
+@pytest.mark.exhaustive
 def test_login_with_a_client_certificate(ui: Ui, tenant: Tenant, tmp_path: Path) -> None:
     request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ada -keyout key -out crt"
     leaf = ["-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=clientAuth"]

@@ -16,7 +16,7 @@ from holdfast.chaos.nemesis.rekey import rekey
 from holdfast.chaos.nemesis.resource_limits import few_files, little_memory
 from holdfast.chaos.world import World
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 TAIL = {"raft": {"log_tail": 100}}
 

@@ -21,7 +21,7 @@ from holdfast.chaos.nemesis.services import AuditReceiver, UnsealProvider
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 PROVIDER = UnsealProvider()
 RECEIVER = AuditReceiver()

@@ -16,7 +16,7 @@ from support.processes.running import Running, eventually, running_cluster
 from support.released import install
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("slapd")]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("slapd")]
 
 PEOPLE = f"ou=people,{BASE}"
 PASSWORD = "a test password"

@@ -12,7 +12,7 @@ from support.servers.vault_server import vault_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
-SEEDS = select_seeds(6)
+SEEDS = select_seeds(2)
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,7 @@ from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.seeds import select_seeds
+from support.seeds import sample_seeds, select_seeds
 from support.vault.vault_snapshots import raft_vault
 
 pytestmark = pytest.mark.slow
@@ -68,7 +68,7 @@ def judge() -> Iterator[Judge]:
         assert not judge.unobserved()
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", sample_seeds(SEEDS, in_ci=1))
 def test_history_matches_vault(
     seed: int, products: Products, provider: Provider, judge: Judge, request: pytest.FixtureRequest
 ) -> None:
@@ -135,7 +135,7 @@ def compare_transit(program: str, seeds: range) -> None:
                 history.check_import(products)
 
 
-@pytest.mark.parametrize("first", TRANSIT_SEEDS[::SEEDS_PER_IMPORT])
+@pytest.mark.parametrize("first", sample_seeds(TRANSIT_SEEDS[::SEEDS_PER_IMPORT], in_ci=0))
 def test_transit_histories_match_vault(first: int) -> None:
     compare_transit(require("vault"), range(first, TRANSIT_SEEDS.stop)[:SEEDS_PER_IMPORT])
 

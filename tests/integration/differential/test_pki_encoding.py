@@ -16,7 +16,9 @@ def compare(servers: Servers, key_type: str, bits: int, rounds: int) -> None:
             requests.compare_round()
 
 
-@pytest.mark.parametrize(("key_type", "bits"), KEYS)
+@pytest.mark.parametrize(
+    ("key_type", "bits"), [KEYS[0], *(pytest.param(*key, marks=pytest.mark.exhaustive) for key in KEYS[1:])]
+)
 def test_some_requests_are_encoded_as_in_vault(servers: Servers, key_type: str, bits: int) -> None:
     compare(servers, key_type, bits, 2)
 

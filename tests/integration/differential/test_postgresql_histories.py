@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 from support.differential.postgresql_history import ROUTES, History
-from support.seeds import select_seeds
+from support.seeds import sample_seeds, select_seeds
 from support.servers.postgres import postgres
 from support.servers.vault_server import vault_server
 
@@ -20,6 +20,6 @@ def servers():
     print(f"\nsteps: {counts.most_common()}")
 
 
-@pytest.mark.parametrize("seed", select_seeds(len(ROUTES)))
+@pytest.mark.parametrize("seed", sample_seeds(select_seeds(len(ROUTES)), in_ci=2))
 async def test_verdicts_match_vault_and_no_user_remains(seed, servers):
     await History(seed, *servers).run()

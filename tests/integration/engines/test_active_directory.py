@@ -18,7 +18,7 @@ from holdfast.auth.ldap import LdapMethod
 from holdfast.engines.ldap import LdapEngine
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 
 class Domain:

@@ -68,7 +68,7 @@ def commands(running: Running, home: Path) -> dict[str, Callable[..., str]]:
     return {"holdfast": lambda *words, stdin="": holdfast("", *words, stdin=stdin), "vault": vault}
 
 
-@pytest.mark.parametrize("name", ["holdfast", pytest.param("vault", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("name", ["holdfast", pytest.param("vault", marks=pytest.mark.exhaustive)])
 def test_aws_iam_user_with_commands_from_vault_guides(
     running: Running, aws: MotoServer, tmp_path: Path, name: str
 ) -> None:

@@ -15,7 +15,7 @@ from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import ROOT
 from support.released import install
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 PAGE = (ROOT / "docs/operations/duplicate-keys.md").read_text()
 ATTENTION, LIST_ROTATED, ROTATE, REWRAP, RETIRE, DISMISS = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)

@@ -12,7 +12,7 @@ from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.proto.errors import FailedPrecondition
 
-pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.loopback_only]
 
 
 def test_queues_of_the_release_are_migrated() -> None:

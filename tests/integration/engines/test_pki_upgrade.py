@@ -14,7 +14,7 @@ from holdfast.client.upgrade.corrections.from_0_6 import authorities
 from holdfast.client.upgrade.corrections.from_0_7 import certificate_contents
 from holdfast.client.upgrade.survey import Survey
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 
 def test_unpublished_revocations_are_listed_and_then_published():

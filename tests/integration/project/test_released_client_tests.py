@@ -18,8 +18,8 @@ CORRECTED: dict[str, tuple[str, str]] = {}
 @pytest.mark.parametrize(
     "directories",
     [
-        "client gateways/vault",
-        pytest.param("core gateways/aws gateways/azure", marks=pytest.mark.exhaustive),
+        "client",
+        pytest.param("core gateways", marks=pytest.mark.exhaustive),
     ],
 )
 def test_client_tests_of_the_last_release_pass(directories: str, tmp_path: Path) -> None:

@@ -26,6 +26,7 @@ AHEAD = timedelta(days=10)
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_upgraded_leader_and_its_worker_use_the_time_of_the_earlier_release(tmp_path: Path) -> None:
     require("cc")
     clock = WallClock(tmp_path / "clock")
@@ -75,6 +76,7 @@ def test_upgraded_leader_and_its_worker_use_the_time_of_the_earlier_release(tmp_
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_first_start_with_a_fast_clock_holds_purges_in_every_process(tmp_path: Path) -> None:
     require("cc")
     clock = WallClock(tmp_path / "clock")

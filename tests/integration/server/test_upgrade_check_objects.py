@@ -15,7 +15,7 @@ from holdfast.client.upgrade.changes import CHANGES, PRECONDITIONS
 from holdfast.engines.pki.managed.model import PEM
 from holdfast.server.upgrade.certificates import review_certificates
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 MANAGED = "team/pki/managed"
 CERTIFICATES = f"{MANAGED}/certificates"

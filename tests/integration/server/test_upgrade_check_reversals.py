@@ -7,7 +7,7 @@ from support.released import install
 from holdfast.client.upgrade.corrections.from_0_6.reversals import find_doubtful_transformations, find_long_lived_tokens
 from holdfast.client.upgrade.survey import Survey
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 OBJECTS = {
     "sys/mounts/transform": {"type": "transform"},

@@ -317,6 +317,7 @@ def test_workers_present_a_renewed_certificate_after_sighup(running, node) -> No
     assert node.worker_pids == pids
 
 
+@pytest.mark.exhaustive
 def test_killed_and_stuck_workers_are_replaced_without_an_election_and_history_is_linearizable(running, node) -> None:
     term = running.metric(node, "holdfast_term")
     stop, writes, reads = threading.Event(), [], []

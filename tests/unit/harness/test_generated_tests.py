@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.pytest_plugins.prerequisites import ROOT, require
-from support.seeds import SEEDS_VARIABLE, select_seeds
+from support.seeds import SEEDS_VARIABLE, sample_seeds, select_seeds
 from tiers.release_parts import GENERATED
 
 
@@ -68,6 +68,13 @@ def test_row_uses_declared_variables_and_existing_files(name: str) -> None:
 def test_seeds_are_a_count_or_a_range(monkeypatch: pytest.MonkeyPatch, requested: str, seeds: list[int]) -> None:
     monkeypatch.setenv(SEEDS_VARIABLE, requested)
     assert list(select_seeds(2)) == seeds
+
+
+def test_sample_keeps_every_seed_and_marks_none_that_was_requested(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(SEEDS_VARIABLE, "")
+    assert sample_seeds([7, 8], in_ci=1) == [7, pytest.param(8, marks=pytest.mark.exhaustive)]
+    monkeypatch.setenv(SEEDS_VARIABLE, "7:8")
+    assert sample_seeds([7, 8], in_ci=1) == [7, 8]
 
 
 def test_empty_range_of_seeds_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,7 +19,13 @@ def read_without_comments(file: str) -> str:
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_mutant_matches_source_once_and_compiles(mutant: Mutant) -> None:
+def test_mutant_matches_source_once(mutant: Mutant) -> None:
+    mutant.edit.apply(ast.parse((ROOT / mutant.edit.file).read_text()))
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+def test_mutated_source_differs_and_compiles(mutant: Mutant) -> None:
     text = read_without_comments(mutant.edit.file)
     mutated = mutant.edit.applied(text)
     compile(mutated, mutant.edit.file, "exec")

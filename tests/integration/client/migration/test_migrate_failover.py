@@ -1,5 +1,6 @@
 """A migration survives a kill of the target's leader without lost or duplicate writes."""
 
+import pytest
 from support.processes.running import running_cluster
 from support.servers.vault_server import vault_server
 
@@ -12,6 +13,7 @@ from holdfast.client.migration.vault import VaultSource
 SECRETS = 200
 
 
+@pytest.mark.exhaustive
 def test_migration_survives_target_leader_failover() -> None:
     with vault_server() as vault, running_cluster() as running:
         for number in range(SECRETS):

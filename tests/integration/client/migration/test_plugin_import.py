@@ -15,7 +15,7 @@ from support.vault.vault_snapshots import Api, raft_vault
 from holdfast.client.replication import change, promote
 from holdfast.engines.database.credentials import public_key
 
-pytestmark = pytest.mark.requires("vault", "vault-test-plugin")
+pytestmark = [pytest.mark.requires("vault", "vault-test-plugin"), pytest.mark.exhaustive]
 
 DR = "sys/replication/dr"
 POLICY = 'path "+/creds/*" { capabilities = ["read"] }'

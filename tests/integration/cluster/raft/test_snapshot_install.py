@@ -53,6 +53,7 @@ def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
+@pytest.mark.exhaustive
 def test_snapshot_install_recovers_from_receiver_kill_without_data_loss(running: Running) -> None:
     away = away_until_trimmed(running, "second", writes=WRITES // 2, size=48_000)
     [writer] = running.writers("meanwhile", nodes=[node for node in running.cluster.nodes if node is not away])

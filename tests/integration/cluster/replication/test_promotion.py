@@ -55,7 +55,8 @@ def upgrade(running: Running) -> None:
     running.cluster.wait_serving()
 
 
-@pytest.mark.parametrize("upgraded", [pytest.param("primary", marks=pytest.mark.exhaustive), "secondary"])
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("upgraded", ["primary", "secondary"])
 def test_filtered_data_survives_a_promotion_whichever_side_is_upgraded_first(upgraded: str) -> None:
     with cluster("0.2.0") as london, cluster("0.2.0" if upgraded == "primary" else None) as rome:
         write(london, "sys/mounts/payments", type="kv", options={"version": "2"})

@@ -51,6 +51,7 @@ def test_seal_provider_and_token_recover_lost_shares(running: Running, holdfast:
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_online_seal_migration(running: Running, holdfast: Holdfast) -> None:
     if "old" not in providers(holdfast):  # the test above adds it
         add(holdfast, "old")

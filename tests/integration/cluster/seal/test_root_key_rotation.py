@@ -107,6 +107,7 @@ main()
 """
 
 
+@pytest.mark.exhaustive
 def test_the_new_keys_recover_a_cluster_whose_leader_died_before_the_handover(tmp_path: Path) -> None:
     def prepare(cluster: LocalCluster) -> None:
         for node in cluster.nodes:

@@ -58,6 +58,7 @@ def test_a_data_key_of_vaults_seal_is_unwrapped_in_both_of_its_encodings(vault) 
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_restarted_node_auto_unseals_with_azure_key_vault(vault) -> None:
     azure, credentials = vault
     entry = {"type": "azurekeyvault", **{name: getattr(credentials, name) for name in credentials.__struct_fields__}}

@@ -76,6 +76,7 @@ def await_contact(running: Running, nodes: Sequence[LocalNode]) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_partitioned_minority_seals_and_majority_keeps_serving() -> None:
     seal = {"quorum_loss_grace": f"{GRACE_S}s", "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal) as (running, partition):

@@ -15,7 +15,7 @@ from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal.providers import envelope, records
 from holdfast.storage.rocksdb import RocksStore
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("overwritten_memory")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("overwritten_memory"), pytest.mark.exhaustive]
 
 
 @pytest.mark.requires("root")  # to read the memory of a process that is not dumpable

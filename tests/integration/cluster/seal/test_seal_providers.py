@@ -87,10 +87,11 @@ def await_health(running: Running, expected: dict[str, str]) -> None:
 
 
 @pytest.mark.slow
-def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path: Path) -> None:
+@pytest.mark.parametrize("node_count", [1, pytest.param(3, marks=pytest.mark.exhaustive)])
+def test_restart_unseals_with_any_live_provider_or_shares(node_count: int, kms: MotoKms, tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
     seal = section({"kms": {"type": "awskms"}, "dev": {"type": "age", "identity_file": str(key_file)}})
-    with running_cluster(3, prepare=configured(seal=seal)) as running:
+    with running_cluster(node_count, prepare=configured(seal=seal)) as running:
         holdfast, nodes = Holdfast(running), running.cluster.nodes
         write_probe_secret(running)
         place = (f"key_id={kms.make_key()}", f"region={REGION}", f"endpoint={kms.endpoint}")

@@ -115,7 +115,9 @@ def test_flipped_byte_is_rejected_by_the_client_and_by_the_node_before_anything_
     assert not [p for node in running.cluster.nodes for p in node.data_dir.glob("restore/*.partial")]
 
 
-@pytest.mark.parametrize("who", [pytest.param("a follower", marks=pytest.mark.exhaustive), "the leader", "all"])
+@pytest.mark.parametrize(
+    "who", [*(pytest.param(who, marks=pytest.mark.exhaustive) for who in ("a follower", "the leader")), "all"]
+)
 @pytest.mark.slow
 def test_restore_is_atomic_under_node_kills(running: Running, tmp_path: Path, who: str) -> None:
     fill(running, 7, size=20_000, count=60)

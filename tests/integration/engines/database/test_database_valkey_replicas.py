@@ -15,7 +15,7 @@ from support.servers.nosql import ADMIN, PASSWORD, Valkey, valkey_server
 from holdfast.engines.database.redis_nodes import Node
 from holdfast.proto.errors import FailedPrecondition
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 EVENTS = ("restart issuer", "restart primary", "fail over", "rejoin", "add replica")
 

@@ -68,7 +68,7 @@ def assert_rejected(response: requests.Response, api: Api) -> None:
     assert api.call("GET", "sys/init")["initialized"] is False
 
 
-@pytest.mark.parametrize("start", [new_holdfast, new_vault])
+@pytest.mark.parametrize("start", [new_holdfast, pytest.param(new_vault, marks=pytest.mark.exhaustive)])
 def test_init_rekey_and_generate_root_return_base64_messages(start: Callable[[Path], Any], tmp_path: Path) -> None:
     ann, bob = holders = [Holder(tmp_path / name) for name in ("ann", "bob")]
     assert len(ann.public + bob.public) > 8 * 1024

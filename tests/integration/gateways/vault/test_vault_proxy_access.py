@@ -16,7 +16,7 @@ from support.processes.vault_process import run_vault
 from holdfast.client.local import free_ports
 from holdfast.client.sync import Client
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 CONFIG = """
 auto_auth { method "token_file" { config = { token_file_path = "token" } } }

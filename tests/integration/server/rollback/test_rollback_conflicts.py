@@ -26,7 +26,7 @@ from holdfast.server.rollback.command import _carry_out
 from holdfast.server.rollback.report import Report
 from holdfast.server.rollback.vault import Rejected, Vault
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("vault", "initdb")]
+pytestmark = [pytest.mark.slow, pytest.mark.requires("vault", "initdb"), pytest.mark.exhaustive]
 
 JWT_KEY = Ed25519PrivateKey.generate()
 MOVED_ALIASES = 8

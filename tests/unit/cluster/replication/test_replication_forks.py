@@ -57,7 +57,7 @@ async def older_disks(primary: KeyedCluster, _folder: Path) -> Loss:
 
 
 Prepare = Callable[[KeyedCluster, Path], Awaitable[Loss]]
-each_loss = pytest.mark.parametrize("prepare", [rebuild, older_disks])
+each_loss = pytest.mark.parametrize("prepare", [rebuild, pytest.param(older_disks, marks=pytest.mark.exhaustive)])
 each_mode = pytest.mark.parametrize("mode", Mode)
 
 

@@ -180,7 +180,7 @@ def cases_of(route: str) -> Iterator[tuple[Any, ...]]:
 
 @pytest.mark.both_modes
 @pytest.mark.usefixtures("vault_mode")
-@pytest.mark.parametrize("stride", [53, pytest.param(1, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("stride", [107, pytest.param(1, marks=pytest.mark.exhaustive)])
 @pytest.mark.parametrize("route", ROUTES)
 async def test_credential_is_reached_at_and_below_the_callers_namespace(route: str, stride: int) -> None:
     node = await create_node()

@@ -11,6 +11,7 @@ from support.node.core_node import CoreNode, request_id
 from support.node.feature_levels import set_level
 from support.node.local_consensus import Fault
 from support.node.workers import node_with_workers
+from support.seeds import sample_seeds
 
 from holdfast.core.leases import token_prefix_revocation, token_prefix_scan
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -100,7 +101,7 @@ async def test_only_tokens_under_the_prefix_are_revoked_and_counted(verb: str, l
 
 
 @LEVELS
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sample_seeds(range(5), in_ci=2))
 async def test_validity_matches_a_model_whatever_the_clock_and_the_cleanup_do(level: FeatureLevel, seed: int) -> None:
     draw, node = random.Random(seed), await with_roles(await CoreNode().bootstrap())
     await set_level(node, level)

@@ -173,6 +173,7 @@ class TestDamagedRecords:
                 {name: barrier.decrypt(position) for position, name in names if name not in OUTSIDE_BARRIER}
             )
 
+    @pytest.mark.exhaustive
     def test_a_record_that_does_not_decrypt_affects_only_its_object(self, damage_cases: list[Case]) -> None:
         assert {"mounts kv metadata/", "mounts kv versions/", "sys/token/id/"} <= {case.kind for case in damage_cases}
         problems = {case.kind: check(case, None) for case in damage_cases}
