@@ -26,7 +26,7 @@ class PathUse(enum.Enum):
     RECURSIVE = enum.auto()
     """It changes or deletes everything below the path."""
     REVOCATION = enum.auto()
-    """It revokes everything below the path. The node warns of a final slash, and never rejects it."""
+    """It revokes everything below the path. No slash at either end stops it; the node warns of a final one."""
 
 
 def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_flag: str = "") -> None:
@@ -37,9 +37,11 @@ def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_fla
     if app.follows(Difference.PATHS):
         return
     has_mount = bool(mount.strip("/"))
-    if use in (PathUse.RECURSIVE, PathUse.REVOCATION):
-        for path in paths:
+    for path in paths:
+        if use is PathUse.RECURSIVE:
             _require_segments(path, mount if has_mount else "")
+        elif use is PathUse.REVOCATION:
+            _require_segments(path.strip("/"), "")
     doubtful = {path: flaw for path in paths if (flaw := _find_flaw(use, path, has_mount=has_mount))}
     if not doubtful:
         return

@@ -85,7 +85,24 @@ def cluster(running: Running) -> Iterator[Cluster]:
         yield prepared
 
 
-@pytest.mark.parametrize("line", [*RECURSIVE, *REVOCATIONS])
+@pytest.mark.parametrize("line", REVOCATIONS)
+def test_revocation_rejects_an_empty_path_and_an_inner_empty_segment(cluster: Cluster, line: str) -> None:
+    token = cluster.client.logical.write("auth/token/create", {"ttl": "1h"}).auth["client_token"]
+    for path in ["''", "/", "//", "auth//token"]:
+        assert cluster.run(line, path).code == 1, path
+    assert cluster.client.logical.write("auth/token/lookup", {"token": token}).data
+
+
+@pytest.mark.parametrize("line", REVOCATIONS)
+def test_final_slashes_never_stop_a_revocation(cluster: Cluster, line: str) -> None:
+    cluster.set_strict(enabled=True)
+    token = cluster.client.logical.write("auth/token/create", {"ttl": "1h"}).auth["client_token"]
+    assert cluster.run(line, "auth/token/create//").code == 0
+    with pytest.raises(errors.HoldfastError):
+        cluster.client.logical.write("auth/token/lookup", {"token": token})
+
+
+@pytest.mark.parametrize("line", RECURSIVE)
 def test_recursive_command_rejects_an_empty_path_and_an_empty_segment(cluster: Cluster, line: str) -> None:
     with_mount = ["-mount=M ''", "-mount=M app//", "-mount=M// app"] if line in RECURSIVE_KV else []
     for path in ["''", "/", "M//", "M//app", "//M", *with_mount]:
