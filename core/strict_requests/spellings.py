@@ -21,6 +21,7 @@ _SUBSCRIPTION = ("sys", "notifications/subscriptions/{name}")
 _HAS_DOUBTFUL_PARAMETERS = re.compile(r"/(?:access-key|paths-filter/[^/]+|subscriptions/[^/]+)$")
 """Matches every request path that can lead to one of the three routes above."""
 
+_NAMESPACE = ("sys", "namespaces/{path...}")
 _PREFIX_REVOCATIONS = frozenset(
     ("sys", f"{base}revoke-{kind}/{{prefix...}}") for base in ("", "leases/") for kind in ("prefix", "force")
 )
@@ -79,6 +80,9 @@ def find_doubt(
             problem = "the prefix ends in a slash, which selects everything in that folder"
             advice = "add the missing name, or remove the slash to revoke the whole folder"
             return Doubt(Spelling.PREFIX_SLASH, "path", problem, advice, is_rejectable)
+        if endpoint == _NAMESPACE and request.operation is Operation.DELETE:
+            problem = "the path ends in a slash, which deletes that namespace and not one of its children"
+            return Doubt(Spelling.FINAL_SLASH, "path", problem, "add the child's name, or remove the slash")
         if narrower is not None:
             problem = f"the path ends in a slash, which selects {endpoint.pattern} and not {narrower.endpoint.pattern}"
             advice = "add the missing segment, or remove the slash"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 from holdfast.core.access.evaluator import Services
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -27,9 +28,18 @@ from holdfast.storage.transaction import Transaction
 
 _HELP = "Vault mode, in which Holdfast follows Vault where its own defaults differ."
 _POLICY_SUBJECTS = ("lists", "templates")
+
+
+class _OptionalBoolean(Boolean):
+    """A boolean for which "" is an omitted parameter, so that an empty variable lifts no rule."""
+
+    def read(self, value: Any, name: str) -> Any:
+        return None if value == "" else super().read(value, name)
+
+
 _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),
-    "strict_rules": Boolean(
+    "strict_rules": _OptionalBoolean(
         "Keep the stricter rules for lists and templates in Vault mode, as OpenBao does. Unchanged if omitted."
     ),
     "omit_unset": Boolean(

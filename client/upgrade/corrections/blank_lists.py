@@ -73,6 +73,15 @@ CORRECTIONS = (
         check=_CLIENTS,
     ),
     Correction(
+        feature="Policies, identities and quotas",
+        area="empty strict_rules",
+        change='`strict_rules=""` in `sys/config/vault-mode` changes nothing. It used to turn the stricter rules off',
+        action="Send `false` to turn them off",
+        reason="safety",
+        wider_access="",
+        check=_CLIENTS,
+    ),
+    Correction(
         feature="KV secrets",
         area="null check-and-set",
         change='In Vault mode, `"options": {"cas": null}` is 0, so it cannot overwrite a secret. It used to skip'

@@ -167,3 +167,19 @@ async def test_members_exchange_no_new_field_below_feature_level_8() -> None:
 def test_manual_has_a_row_for_each_spelling() -> None:
     page = (ROOT / "docs/reference/strict-requests.md").read_text()
     assert set(re.findall(r"(?m)^\|.*\| `(\w+)` \|$", page)) == set(Spelling)
+
+
+async def test_final_slash_deletes_no_parent_namespace() -> None:
+    node = await strict_node()
+    await node.ask("update", "sys/namespaces/team", has_final_slash=True)
+    with pytest.raises(InvalidArgument, match="add the child's name"):
+        await node.ask("delete", "sys/namespaces/team", has_final_slash=True)
+    assert (await node.ask("list", "sys/namespaces"))["keys"] == ["team/"]
+    await node.ask("delete", "sys/namespaces/team")
+
+
+async def test_empty_value_does_not_turn_strict_rules_off() -> None:
+    node = await CoreNode().bootstrap()
+    for value in (True, ""):
+        await node.ask("update", "sys/config/vault-mode", {"enabled": True, "strict_rules": value})
+    assert (await node.ask("read", "sys/config/vault-mode"))["strict_rules"]
