@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
+from holdfast.common.blank_lists import is_blank_list
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error, code_of, message_of
@@ -167,10 +168,14 @@ async def _page(
     return matches, after
 
 
+_SEARCHED_BY_WORD = ("all", "description")
+"""The filter keys whose values match words, so that an empty value matches nothing. The others match prefixes."""
+
+
 async def _send_list(account: Account, filters: Filters, **parameters: Any) -> dict[str, Any]:
     """List secrets. The engine skips those that a name filter excludes, without reading their records."""
     options = {"details": True, "recursive": True, "filtered": True, "prefixes": _path_prefixes(filters)}
-    has_empty_filter = any(not value.removeprefix("!").strip() for filter_ in filters for value in filter_.values)
+    has_empty_filter = any("" in filter_.values for filter_ in filters if filter_.key not in _SEARCHED_BY_WORD)
     return await account.send(Operation.LIST, "metadata", options | parameters, has_empty_filter=has_empty_filter)
 
 
@@ -178,7 +183,7 @@ def _path_prefixes(filters: Filters) -> list[str] | None:
     """Return prefixes that cover the paths of all matches; None if the filters do not restrict the paths."""
     for filter_ in filters:
         values = [value for value in filter_.values if not value.startswith("!")]
-        if filter_.key == "name" and values and all(map(str.strip, values)):
+        if filter_.key == "name" and values and all(values) and not is_blank_list(values):
             return [prefix for value in values for prefix in path_prefixes_of(value)]
     return None
 
@@ -234,7 +239,7 @@ def _matches(wanted: Filter, texts: list[str]) -> bool:
     rejected_values = [value[1:] for value in wanted.values if value.startswith("!")]
     values = [value for value in wanted.values if not value.startswith("!")]
 
-    words = _words_of(texts) if wanted.key in ("all", "description") else None
+    words = _words_of(texts) if wanted.key in _SEARCHED_BY_WORD else None
 
     def fits(value: str) -> bool:
         if words is not None:

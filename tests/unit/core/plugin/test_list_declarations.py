@@ -25,7 +25,7 @@ SERVER_PACKAGES = ("audit_devices", "auth", "core", "engines", "gateways", "serv
 BLANK_LISTS = ([""], [None], [" "], ["", None, "\t"], ",", " ", " , ,")
 
 blank_entries = st.lists(st.text(" \t\n\u00a0\u2003", max_size=2), min_size=1, max_size=4)
-blank_lists = st.one_of(blank_entries, st.just([None]), blank_entries.map(",".join).filter(bool))
+blank_lists = st.one_of(blank_entries, st.just([None]), st.just([","]), blank_entries.map(",".join).filter(bool))
 
 
 @functools.cache
