@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from holdfast.common.blank_lists import is_blank_list
 
-EMPTY_SETTING = "is empty, so it may not restrict what you intend: give it a value, or remove it"
+EMPTY_SETTING = "is empty or blank, as an unset variable leaves it: give it a value, or remove it"
 """The warning, which follows the setting's name."""
 
 
