@@ -96,9 +96,6 @@ unsampled:
       - database/config/{name} tls_certificate*
       - database/config/{name} private_key
       - gcp/config endpoint
-      - kv-v2/config
-      - kv-v2/data/{path}
-      - kv-v2/metadata/{path}
       - pki/config/acme allowed_addresses
       - ssh/roles/{role} issuer_ref
       - sys/quotas/lease-count/{name}
@@ -148,8 +145,11 @@ accepted_in_read_back:
       - sys/quotas/config *exempt_paths
   - reason: The certificate's own OCSP servers are asked, so the check still takes place.
     parameters: ["auth/cert/certs/{role} ocsp_servers_override"]
+  - reason: The quota then limits every role.
+    parameters: ["sys/quotas/rate-limit/{name} role"]
   - reason: It restricts nobody, and grants nothing.
     parameters:
+      - auth/cert/certs/{role} display_name
       - auth/cert/config ocsp_cache_size
       - auth/jwt/config oidc_client_id
       - auth/jwt/config oidc_response_types

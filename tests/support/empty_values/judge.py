@@ -88,6 +88,9 @@ class Judge:
         report = Report()
         selected = [(scenario, self._select(scenario, only_sample)) for scenario in area.scenarios]
         selected = [(scenario, cases) for scenario, cases in selected if cases]
+        if not selected:  # the sample has drawn nothing
+            first = area.scenarios[0]
+            selected = [(first, {self.apis[0]: [next(generate_cases(first, self.routes))]})]
         servers: set[Server] = {api.node for _, cases in selected for api in cases}
         if any(scenario.in_vault for scenario, _ in selected):
             servers.add(self.vault)

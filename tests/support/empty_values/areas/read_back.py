@@ -7,7 +7,7 @@ from support.differential import read_back
 from support.empty_values.areas.common import Surroundings, reading_back
 from support.empty_values.exceptions import load_exceptions
 from support.empty_values.routes import Routes
-from support.empty_values.scenarios import Area, Scenario, Step, mount, read
+from support.empty_values.scenarios import Area, Scenario, Step, mount
 from support.vault.openapi import CAPTURE, Operation, simplify_schema
 
 
@@ -38,13 +38,12 @@ def _list_scenarios(cases: read_back.MountCases, routes: Routes) -> Iterator[Sce
 
 def _build(file: str, surroundings: Surroundings) -> Area:
     cases = surroundings.stack.enter_context(read_back.load_cases(file))
-    enable: tuple[Step, ...] = () if cases.mount in read_back.BUILT_IN else (mount(cases.mount),)
-    if cases.mount == "kv-v2":
-        enable += (read("kv-v2/config", is_awaited=True),)
+    enable = () if cases.mount in read_back.BUILT_IN else (mount(cases.mount),)
     setup = (Step(f"{cases.mount}/{path}", body) for path, body in cases.setup.items())
     return Area((*enable, *setup), tuple(_list_scenarios(cases, surroundings.routes)))
 
 
-AREAS = {
-    f"read-back-{file.stem}": functools.partial(_build, file.stem) for file in sorted(read_back.FOLDER.glob("*.yaml"))
-}
+_FILES = sorted({file.stem for file in read_back.FOLDER.glob("*.yaml")} - {"cubbyhole", "kv", "kv-v2"})
+"""The first two mounts declare no parameters, and `local_engines.py` has those of the third."""
+
+AREAS = {f"read-back-{file}": functools.partial(_build, file) for file in _FILES}
