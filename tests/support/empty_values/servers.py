@@ -148,6 +148,9 @@ class Node(Server):
         except grpc.RpcError as error:
             return Response(_STATUSES.get(error.code(), 400), {"errors": [error.details()]})
         body = {name: json.loads(getattr(reply, name) or "null") for name in ("data", "auth", "wrap_info")}
+        if (body["data"] or {}).keys() == {"content_type", "body"}:  # the OIDC provider's, without its status
+            raw = json.loads(body["data"]["body"])
+            return Response(400 if "error" in raw else 200, raw)
         return Response(
             200, (body["data"] or {}) | body | {"lease_id": reply.lease_id, "lease_duration": reply.lease_duration_s}
         )
