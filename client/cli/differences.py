@@ -208,8 +208,8 @@ class Difference(enum.Enum):
     )
     INVALID_VALUES = Behaviors(
         "empty, blank and surplus values",
-        "ignores some, and leaves others to the server",
-        "rejects more of them, and then changes nothing. A failure may have the other exit code, 1 or 2",
+        "takes a blank value as empty, ignores some values, and stores empty and repeated entries of a mount's lists",
+        "keeps white space, rejects more values, and drops those entries. A failure may have the other exit code",
         Scope.NOWHERE,
     )
     FEWER_REQUESTS = Behaviors(

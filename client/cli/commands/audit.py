@@ -52,6 +52,8 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
       holdfast audit enable -path=second file file_path=/mnt/audit/{node_id}.log sync=true
     """
     device_options = named_values(options, "options as name=value", field="options")
+    if len(device_options) < len(options):
+        app.caution("an option is given twice, so its last value is used.")
     path = path.strip("/") or type_
     device = {"type": type_, "description": description, "options": device_options}
     app.write(f"sys/audit/{path}", device | ({"local": True} if local else {}))

@@ -61,6 +61,8 @@ def read(app: App, name: str) -> None:
     Example:
       holdfast policy read default
     """
+    if not name.strip("/ "):
+        raise LocalError("the policy's name is empty.", field="name")
     with reading(name.lower(), "No policy named:"):
         data = app.read(f"sys/policies/acl/{name.lower()}")
     if name.lower() == "root":

@@ -108,6 +108,8 @@ def run(
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
     """
+    if not command[0]:
+        raise LocalError("the program's name is empty.", field="command")
     if on_change in SIGNALS:
         require_unix(f"-on-change={on_change}")
     if notify:

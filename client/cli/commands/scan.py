@@ -49,7 +49,7 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
     from holdfast.client.scanning.files import Files
     from holdfast.client.scanning.scanner import findings, omitted_names
 
-    files = Files(ignored=switches["ignored"], exclude=exclude)
+    files = Files(ignored=switches["ignored"], exclude=list(filter(None, exclude)))
     by_file: dict[str, list[Finding]] = {}
     omitted: list[str] = []
     scanned = 0

@@ -74,6 +74,8 @@ def _import_key(app: App, path: str, operation: str, key: str, data: tuple[str, 
     if not keys or "/" in name:
         raise LocalError("the path must name a key, such as transit/keys/orders.", field="path")
     secret = _read(str(app.data((f"key={key}",)).fields["key"]))
+    if not secret:
+        raise LocalError("the key is empty.", field="key")
     parameters = app.data(data).fields
     with app.client() as client:
         wrapped = _wrap_key(client, mount, secret)

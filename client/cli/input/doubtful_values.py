@@ -24,7 +24,7 @@ _HARMLESS = frozenset(
     | {"-audit-non-hmac-request-keys", "-audit-non-hmac-response-keys", "-allowed-managed-keys"}
     | {"-allowed-response-headers", "-passthrough-request-headers", "-delegated-auth-accessors"}
     | {"azure-vault apply -managed-identity-role", "notification allow -host", "notification allow -network"}
-    | {"auth tune -plugin-version", "secrets tune -plugin-version", "ssh an argument"}
+    | {"auth tune -plugin-version", "secrets tune -plugin-version"}
     | {"notification write -path", "notification write -type"}  # the server decides on these
 )
 """The flags, of all commands or of one, whose empty value clears a setting or has no effect on access and data."""
@@ -35,6 +35,7 @@ _FLAG_BY_VARIABLE = {"ADDR": "addresses", "NAMESPACE": "namespace", "TOKEN": "to
 def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
     """Warn of each doubtful value. Under `strict_requests`, raise LocalError if the command changes something."""
     if app.follows(Difference.EMPTY_VALUES):
+        _warn_of_values_that_vault_rejects(app)
         return
     consequence = find_consequence(app.command, parameters)
     doubts = [] if consequence is Consequence.READS else list(_describe_empty_parameters(app))
@@ -50,6 +51,13 @@ def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
         report_doubtful(app, problem, advice, on_strict=stops_change)
     for problem, advice in doubts:
         report_doubtful(app, problem, advice, on_strict=stops_migration)
+
+
+def _warn_of_values_that_vault_rejects(app: App) -> None:
+    names = [name for name in app.empty_parameters if name in ("an argument", "-accessor", "-cleanup-dead-servers")]
+    names += [name for name, value in app.variables.items() if value.isspace()]
+    for name in dict.fromkeys(names):
+        app.caution(f"{name} is empty or blank, which Vault's command may reject. Give it a value.")
 
 
 def _describe_empty_parameters(app: App) -> Iterator[tuple[str, str]]:

@@ -73,6 +73,8 @@ def read(app: App, path: str) -> None:
     Example:
       holdfast operator replication unsent read secret/myapp/db
     """
+    if not path.strip("/ "):
+        raise click.UsageError("the path is empty.")
     secret = app.read(f"{_UNSENT}/{path.strip('/')}")
     app.show({"data": secret}, lambda: json.dumps(secret["data"], indent=2, ensure_ascii=False))
 

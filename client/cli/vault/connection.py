@@ -37,6 +37,8 @@ def create_client(app: App, config: ClientConfig, *, shows_requests: bool) -> Va
         if shows_requests:
             raise RequestShown(_describe(app, replace(config, addresses=address.origin), address, request))
 
+    if lookup(app.variables, "SKIP_VERIFY").lower() not in ("", *_TRUE, "0", "f", "false"):
+        app.caution("the variable that skips TLS verification is neither true nor false, so it is ignored.")
     stays = app.settings.get("disable_redirects") or lookup(app.variables, "DISABLE_REDIRECTS").lower() in _TRUE
     return VaultClient(
         config,

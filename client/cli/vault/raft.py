@@ -80,10 +80,9 @@ class VaultRaft(Dialect):
         )
 
     def set_autopilot_config(self, settings: Mapping[str, Any]) -> None:
-        """Change the settings that are not None. Durations are as the user typed them."""
-        self.app.write(
-            f"{_AUTOPILOT}/configuration", {name: value for name, value in settings.items() if value is not None}
-        )
+        """Change the settings that are neither None nor empty. Durations are as the user typed them."""
+        given = {name: value for name, value in settings.items() if value not in (None, "")}
+        self.app.write(f"{_AUTOPILOT}/configuration", given)
 
     def save_snapshot(self, file: Path, *, force: bool) -> None:  # noqa: ARG002
         """Save a snapshot. A complete and verified one replaces an existing file (`Difference.SNAPSHOT_FILE`)."""

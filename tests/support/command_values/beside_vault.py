@@ -30,6 +30,17 @@ _VARIABLES = {
     "WRAP_TTL": "5m",
 }
 
+_KNOWN = (
+    (r"-(field|path|id|version)=' '", "exit code: [12] instead of 0|output: lacks|requests|state"),
+    (r"=' '", r'state: \S+ is " " instead of ""'),
+    (r"(enable|tune) -", r"state: (lacks )?\S+config\.\w+_(keys|headers|accessors)( is a list of 1 .*)?$"),
+    (r"-user-lockout-\S+duration= ", r"state: lacks \S+user_lockout_config"),
+    (r"-identity-token-key=(' ')? ", "requests: adds the parameter identity_token_key"),
+    (r"plugin list -detailed", "requests: lacks read sys/plugins/catalog"),
+    (r"secrets list", r"output: \S+options is an object instead of null"),
+)
+"""Patterns of a case and of its difference, for `Difference.INVALID_VALUES`; the last two for `FEWER_REQUESTS`."""
+
 
 def generate(commands: Mapping[str, Sequence[str]]) -> Iterator[Case]:
     """Yield three cases for each flag and argument in the corpus. Shared flags and variables are tried with `read`."""
@@ -75,9 +86,14 @@ def compare(directory: Path, is_selected: Callable[[str], bool], counts: Counter
             yield f"{case.name}\n{actual.err}"
         elif row := _explain_outcome(expected, actual):
             counts[row.value.subject] += 1
-        elif found := [text for text in find_differences(expected, actual) if not known.explain(case.name, text)]:
+        elif found := [text for text in find_differences(expected, actual) if not _is_known(case.name, text)]:
             errors = [shlex.quote(" ".join(side.err.split())[:130]) for side in (expected, actual)]
             yield f"{case.name}\n  {'; '.join(found)[:260]}\n  Vault: {errors[0]}\n  ours: {errors[1]}"
+
+
+def _is_known(case: str, difference: str) -> bool:
+    is_listed = any(re.search(name, case) and re.match(text, difference) for name, text in _KNOWN)
+    return is_listed or known.explain(case, difference) is not None
 
 
 def _explain_outcome(vault: Observation, ours: Observation) -> Difference | None:

@@ -38,7 +38,7 @@ _QUERIES = re.compile(
 _IRRELEVANT_FIELDS = frozenset(
     {"description", "display_name", "plugin_version", "allowed_managed_keys", "delegated_auth_accessors"}
     | {"audit_non_hmac_request_keys", "audit_non_hmac_response_keys"}
-    | {"allowed_response_headers", "passthrough_request_headers", "hosts", "networks"}
+    | {"allowed_response_headers", "passthrough_request_headers", "allowed_hosts", "allowed_networks"}
     | {"ciphertext"}
 )
 """Labels; lists that allow nothing if they are empty; and a wrapped key, which is random."""
@@ -151,7 +151,7 @@ def _list_files(directory: Path | str) -> Iterator[tuple[str, int]]:
 def _describe_change(client: QuietClient, call: Call[Any]) -> Change | None:
     if call.effect is Effect.READ:
         return None
-    operation, data = call.method, str(call.request)
+    operation, data = call.method, "\n".join(dict.fromkeys(str(call.request).splitlines()))
     if _NAMESPACE_SERVICES.search(call.method):
         request = request_of(call)
         is_preview = request.data.get("preview") or request.data.get("dry_run")
@@ -170,4 +170,4 @@ def _normalize(value: Any) -> Any:
     if isinstance(value, list):
         entries = list({json.dumps(item): item for item in value}.values())
         return entries[0] if len(entries) == 1 else entries
-    return value
+    return ",".join(dict.fromkeys(value.split(","))) if isinstance(value, str) else value

@@ -89,8 +89,8 @@ LINES = {
     "token lookup": "-accessor=$ACCESSOR",
     "token renew": "-accessor=$ACCESSOR",
     "token revoke": "-accessor=$ACCESSOR",
-    "transit import": f"transit/keys/new {'A' * 43}= type=aes256-gcm96",
-    "transit import-version": f"transit/keys/new {'A' * 43}=",
+    "transit import": f"transit/keys/new {'A' * 32} type=hmac",
+    "transit import-version": f"transit/keys/new {'A' * 32}",
     "unwrap": "$WRAPPED",
     "write": "kv1/app/db a=new",
 }

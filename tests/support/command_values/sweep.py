@@ -19,6 +19,8 @@ _REVOCATIONS = ("lease revoke", "token revoke", "migrate revoke-leases", "operat
 _REVOCATIONS += ("operator raft join-token revoke", "operator replication revoke-secondary")
 _CLEARED_GRANTS = ("azure-vault apply -managed-identity-role",)
 """An empty value removes what the flag grants, with other requests than those that grant it."""
+_REJECTED_BY_NODE = ("notification write -path", "notification write -type")
+"""The command sends these, and the tests of `strict_requests` show that the node rejects them."""
 _NODE_COMMANDS = ("operator", "migrate")
 _TYPICAL_COMMANDS = ("kv put", "login", "operator seal", "token create")
 """Their shared flags and variables are also varied with `strict_requests` off."""
@@ -51,7 +53,11 @@ def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], 
         counts["strict runs"] += 1
         if varied.traceback:
             yield f"{case.varied}\n{varied.traceback}"
-        if varied.changes and name not in _REVOCATIONS and f"{name} {case.subject}" not in _CLEARED_GRANTS:
+        if (
+            varied.changes
+            and name not in _REVOCATIONS
+            and f"{name} {case.subject}" not in _CLEARED_GRANTS + _REJECTED_BY_NODE
+        ):
             counts["comparisons"] += 1
             if further := varied.changes - run(case.intended).changes:
                 yield f"{case.varied}\n  asks for {min(further)}\n  instead of {set(run(case.intended).changes)}"
