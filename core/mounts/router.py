@@ -30,7 +30,6 @@ from holdfast.proto.errors import NO_ROUTE, FailedPrecondition, InvalidArgument,
 
 _NO_MOUNTS = MountTable({})
 _FALLBACK = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CREATE}
-_WITH_VALUES = (Operation.CREATE, Operation.UPDATE, Operation.PATCH)
 
 
 VARIANTS_MAX = 64
@@ -340,7 +339,7 @@ def parse_parameters(
 
 def _with_nulls_replaced(request: Request, declared: Mapping[str, Field], found: MatchedPath) -> Request:
     """Return a write as Vault reads it. Raises InvalidArgument if a parameter must not be null."""
-    if not (request.operation in _WITH_VALUES and None in request.data.values()):
+    if not (request.operation in _FALLBACK and None in request.data.values()):
         return request
     data = nulls_as_empty(request.data, declared, clears=found.spec.null_clears, captures=found.fields)
     return msgspec.structs.replace(request, data=data)

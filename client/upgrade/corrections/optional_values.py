@@ -36,11 +36,10 @@ CORRECTIONS = (
     ),
     Correction(
         area="null in a patch",
-        change="`custom_metadata: null` clears the metadata of a namespace or a KV secret. In Vault mode, null also"
-        " clears the other settings of a secret, a PKI role or an issuer, as it does in a write. It used to be ignored",
+        change="`custom_metadata: null` clears the metadata of a namespace or a KV secret. It used to be ignored",
         action="Omit the parameters that a patch should keep",
         reason="Vault",
-        wider_access="In Vault mode, a patch that sends null for a restriction, such as `require_cn`, removes it",
+        wider_access="",
         check="your clients and scripts",
     ),
     Correction(

@@ -1,4 +1,4 @@
-"""null in a patch: it clears merged metadata, and in Vault mode every parameter that it clears in a write."""
+"""null in a patch: it clears merged metadata, and changes no other setting."""
 
 from typing import Any
 
@@ -42,22 +42,23 @@ async def test_clearing_metadata_is_authorized_like_changing_it() -> None:
             await node.ask("patch", "secret/metadata/app", {name: None}, token=token)
 
 
-@pytest.mark.mode_difference("null")
+@pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
 @pytest.mark.parametrize(
     ("path", "name", "value"),
     [
         ("secret/metadata/app", "max_versions", 3),
         ("pki/roles/r", "allowed_domains", ["example.com"]),
-        ("pki/roles/r", "allow_subdomains", True),
+        ("secret/metadata/app", "cas_required", True),
+        ("pki/roles/r", "enforce_hostnames", True),
         ("pki/issuer/default", "ocsp_servers", ["http://ocsp.example.com"]),
     ],
 )
-async def test_null_in_a_patch_clears_a_setting_in_vault_mode(path: str, name: str, value: Any, applies: bool) -> None:
+async def test_null_in_a_patch_keeps_a_setting(path: str, name: str, value: Any) -> None:
     node = await pki()
     await node.ask("update", path, {name: value})
     await node.ask("patch", path, {name: None})
-    stored = (await node.ask("read", path))[name]
-    assert not stored if applies else stored == value
+    assert (await node.ask("read", path))[name] == value
 
 
 @pytest.mark.both_modes
