@@ -24,6 +24,7 @@ _EXTENDED_KEY_USAGES = (
     *("IPSECUser", "TimeStamping", "OCSPSigning", "MicrosoftServerGatedCrypto", "NetscapeServerGatedCrypto"),
 )
 _NAMES_BY_OID = {oid: name for name in _EXTENDED_KEY_USAGES for oid in to_oids([name])}
+_SANS = ("alt_names", "ip_sans", "uri_sans", "other_sans")
 _OMITTED = "a UID of the CSR was omitted, because your policy does not allow it as the parameter user_ids"
 
 
@@ -32,12 +33,17 @@ async def authorize(ctx: HandlerContext, supplied: Parameters) -> None:
 
     A rule that allows only `csr` still lets the CSR supply the names, which is the purpose of a CSR.
     """
-    implied = {name: value for name, value in supplied.items() if value}
+    implied = {name: value for name, value in supplied.items() if value and not _repeats_request(ctx, name, value)}
     if implied and await ctx.check_substitution(Substitution(implied=implied)):
         raise PermissionDenied(
             "permission denied: a policy restricts a parameter whose value is taken from the CSR, and does not allow"
             f" that value. Check the CSR's values for: {', '.join(implied)}"
         )
+
+
+def _repeats_request(ctx: HandlerContext, name: str, value: str | Sequence[str]) -> bool:
+    """Return whether a CSR has only SANs that the request sent too. Those were authorized as they were written."""
+    return name in _SANS and set(value) <= set(ctx.data.get(name) or ())
 
 
 async def permitted_user_ids(ctx: HandlerContext, user_ids: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:

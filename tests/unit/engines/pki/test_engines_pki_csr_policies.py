@@ -151,3 +151,11 @@ async def test_csr_does_not_supply_a_required_parameter() -> None:
     token = await grant(node, "sign/r", required_parameters=["user_ids"])
     with pytest.raises(PermissionDenied):
         await node.ask("update", "pki/sign/r", REQUEST, token=token)
+
+
+async def test_csr_may_repeat_the_values_that_the_request_has() -> None:
+    node = await pki(ROLE)
+    names = "ada@app.test,app.test,db.test"
+    token = await grant(node, "sign/r", allowed_parameters={"*": [], "alt_names": [names]})
+    request = REQUEST | {"common_name": "app.test", "alt_names": names}
+    assert (await node.ask("update", "pki/sign/r", request, token=token))["certificate"]
