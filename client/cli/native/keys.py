@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.dialects import Dialect
-from holdfast.client.cli.input.key_files import read_key_files
+from holdfast.client.cli.input.key_files import read_key_files, split_recipients
 from holdfast.client.cli.output.formats import table, timestamp
 from holdfast.client.key_results import KeyStatus, NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
@@ -77,7 +77,7 @@ def _rekey_init(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
     shares, threshold = flags["key_shares"] or 0, flags["key_threshold"] or 0
     recipients: dict[str, Any] = {
         "pgp_keys": read_key_files(",".join(flags["pgp_keys"])),
-        "age_recipients": [key.strip() for key in ",".join(flags["age_recipients"]).split(",") if key.strip()],
+        "age_recipients": split_recipients(",".join(flags["age_recipients"]), "-age-recipients"),
     }
     with app.grpc_client() as client:
         status = client.keys.rekey_init(

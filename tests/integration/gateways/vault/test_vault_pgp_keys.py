@@ -130,6 +130,8 @@ def test_holdfast_init_encrypts_the_unseal_keys_and_the_root_token(tmp_path: Pat
     with new_holdfast(tmp_path) as (api, ca_file):
         holdfast = commands({"HOLDFAST_ADDR": api.url, "HOLDFAST_CACERT": ca_file}, tmp_path)
         init = f"operator init -format=json -key-shares=2 -root-token-pgp-key={bob.file} -pgp-keys={ann.file}"
+        for flag in ("-pgp-keys", "-root-token-pgp-key"):
+            assert "only blank entries" in holdfast(f"operator init {flag}=,", code=1).err
         assert "2 keys are needed" in holdfast(init, code=2).err
         created = holdfast(f"{init},{bob.file}").json
         shares = [holder.decrypt(text) for holder, text in zip(holders, created["unseal_keys_b64"], strict=True)]
