@@ -194,7 +194,7 @@ def check_bound(role: Role, claims: MatchedClaims, issuer: str) -> MatchedClaims
     fitting = {
         "iss": claims["iss"],
         "sub": claims["sub"],
-        "aud": [value for value in claims["aud"] if value in role.bound_audiences],
+        "aud": [value for value in claims["aud"] if value.strip() and value in role.bound_audiences],
     }
     if role.bound_audiences and not fitting["aud"]:
         raise LoginRejected("the aud claim matches none of bound_audiences")

@@ -32,7 +32,8 @@ CORRECTIONS = (
         feature="Auth methods and MFA",
         area="blank constraints of a login",
         change='A constraint such as `allowed_common_names` that is written as `","`, `" "` or `[null]` matches'
-        " nothing, with a warning. It used to be removed",
+        " nothing, with a warning. It used to be removed. A blank entry of `bound_audiences` no longer matches a"
+        " blank audience",
         action=_SET_VARIABLE,
         reason="security",
         advisories=("HF-184",),

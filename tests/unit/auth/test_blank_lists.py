@@ -3,8 +3,10 @@
 from typing import Any
 
 import pytest
+from support.fakes.issuer import Issuer
 from support.node.core_node import CoreNode
 
+from holdfast.auth.jwt import JwtMethod
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 
 pytestmark = [pytest.mark.both_modes, pytest.mark.usefixtures("vault_mode")]
@@ -105,3 +107,18 @@ async def test_blank_accessors_keep_the_mfa_of_an_auth_method(blank: Any) -> Non
     with pytest.raises(InvalidArgument, match="auth_method_accessors has only blank entries"):
         await node.ask("update", "identity/mfa/login-enforcement/all", enforcement | {"auth_method_accessors": blank})
     assert not await node.token_by("auth/userpass/login/amy", {"password": "correct horse"}, token="")
+
+
+@each_blank_list
+async def test_blank_audiences_do_not_match_a_blank_audience(blank: Any) -> None:
+    issuer = Issuer()
+    node = await CoreNode(methods=[JwtMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
+    await node.ask("update", "auth/jwt/config", {"jwt_validation_pubkeys": [issuer.pem()]})
+    role = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ci"}
+    for name, audiences in (("named", "holdfast"), ("blank", blank)):
+        await node.ask("update", f"auth/jwt/role/{name}", role | {"bound_audiences": audiences})
+    token = issuer.token(sub="ci", aud=["", "holdfast"], exp=int(node.time) + 60)
+    assert await node.token_by("auth/jwt/login", {"role": "named", "jwt": token}, token="")
+    with pytest.raises(HoldfastError):
+        await node.token_by("auth/jwt/login", {"role": "blank", "jwt": token}, token="")
