@@ -83,10 +83,13 @@ async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, num
     if record is None:
         raise MissingRecord("a version's data is missing although its metadata exists")
     has_same_key = secret.versions[number].key == secret.key
-    if has_same_key and await _has_latest_version(ctx, secret.key, record):
-        return None
-    plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
-    encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
+    try:
+        plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
+        encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
+    except PermissionDenied:
+        if has_same_key and await _has_latest_version(ctx, secret.key, record):
+            return None
+        raise
     if has_same_key and _key_version(encrypted) == _key_version(record):
         return None
     await transit_decrypt(ctx.subrequest, secret.key, encrypted)  # the only copy must stay readable

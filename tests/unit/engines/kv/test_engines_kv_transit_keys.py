@@ -281,3 +281,12 @@ async def test_setting_the_key_again_without_access_warns_only_after_a_rotation(
     assert "version 1 was not re-encrypted" in (await node.respond(*repeat, token=token)).warnings[0]
     await node.ask(*repeat)
     assert not (await node.respond(*repeat, token=token)).warnings
+
+
+async def test_setting_a_recreated_key_again_warns_that_it_cannot_decrypt() -> None:
+    node = await new_node()
+    await node.ask("update", "transit/keys/old/config", {"deletion_allowed": True})
+    await node.ask("delete", "transit/keys/old")
+    await node.ask("update", "transit/keys/old")
+    response = await node.respond("update", "secret/metadata/app", {"key": "transit/old"})
+    assert "version 1 was not re-encrypted" in response.warnings[0]
