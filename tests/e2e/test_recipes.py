@@ -700,6 +700,7 @@ def test_review_lists_root_tokens_access_keys_and_missing_restrictions(recipe: R
         "auth/token/roles/ci": {"allowed_policies": "reader"},
         "aws/roles/admin": assumed,
         "ssh/roles/ops": {"key_type": "ca", "allow_user_certificates": True},
+        "ssh/roles/otp": {"key_type": "otp", "default_user": "app", "cidr_list": "10.0.0.0/8"},
     }.items():
         write(path, data)
     rows = [json.loads(line) for line in recipe.run("items() {", "lacks() {").splitlines() if line.startswith("{")]
@@ -711,4 +712,5 @@ def test_review_lists_root_tokens_access_keys_and_missing_restrictions(recipe: R
     assert lacks["auth/cert/certs/web"] & {"allowed_common_names", "allowed_dns_sans"} == {"allowed_common_names"}
     assert lacks["auth/token/roles/ci"] & {"token_bound_cidrs", "allowed_policies"} == {"token_bound_cidrs"}
     assert lacks["aws/roles/admin"] == {"policy_arns", "iam_groups", "policy_document"}
+    assert lacks["ssh/roles/otp"] == {"exclude_cidr_list"}
     assert lacks["ssh/roles/ops"] == {"allowed_critical_options"}
