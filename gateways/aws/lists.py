@@ -8,7 +8,6 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
-from holdfast.common.blank_lists import is_blank_list
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error, code_of, message_of
@@ -172,10 +171,16 @@ _SEARCHED_BY_WORD = ("all", "description")
 """The filter keys whose values match words, so that an empty value matches nothing. The others match prefixes."""
 
 
+def _has_empty_value(filter_: Filter) -> bool:
+    """Return whether a filter has an empty value that can select every secret: a prefix, or an exclusion."""
+    is_prefix = filter_.key not in _SEARCHED_BY_WORD
+    return any(value.rstrip() == "!" or (is_prefix and not value) for value in filter_.values)
+
+
 async def _send_list(account: Account, filters: Filters, **parameters: Any) -> dict[str, Any]:
     """List secrets. The engine skips those that a name filter excludes, without reading their records."""
     options = {"details": True, "recursive": True, "filtered": True, "prefixes": _path_prefixes(filters)}
-    has_empty_filter = any("" in filter_.values for filter_ in filters if filter_.key not in _SEARCHED_BY_WORD)
+    has_empty_filter = any(map(_has_empty_value, filters))
     return await account.send(Operation.LIST, "metadata", options | parameters, has_empty_filter=has_empty_filter)
 
 
@@ -183,7 +188,7 @@ def _path_prefixes(filters: Filters) -> list[str] | None:
     """Return prefixes that cover the paths of all matches; None if the filters do not restrict the paths."""
     for filter_ in filters:
         values = [value for value in filter_.values if not value.startswith("!")]
-        if filter_.key == "name" and values and all(values) and not is_blank_list(values):
+        if filter_.key == "name" and values and all(map(str.strip, values)):
             return [prefix for value in values for prefix in path_prefixes_of(value)]
     return None
 

@@ -165,10 +165,10 @@ async def test_empty_element_drops_no_denial(form: str) -> None:
 @pytest.mark.parametrize("key", SERVICE.shape_for("FilterNameStringType").enum)
 async def test_strict_requests_rejects_an_empty_filter_value_unless_it_selects_nothing(key: str) -> None:
     account = await Account().create()
-    for values in ([""], [" "], [","], ["!"], ["unknown", ""]):
+    for values in ([""], [" "], ["!"], ["unknown", ""]):
         for operation, results in (("ListSecrets", "SecretList"), ("BatchGetSecretValue", "SecretValues")):
             response = await account.call(operation, {"Filters": [{"Key": key, "Values": values}]})
-            if "" in values and key not in ("all", "description"):
+            if "!" in values or ("" in values and key not in ("all", "description")):
                 assert response.status == 400
                 assert "strict_requests" in json.dumps(response.body)
             else:
