@@ -19,13 +19,20 @@ from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow
 
-GATED: dict[str, str] = {}
+GATED: dict[str, str] = {
+    "core.pipeline.response_codec:_EncodedResponse.doubt": "never stored: it is set after the commit, for a worker",
+    "core.strict_requests.state:_Setting": "`sys/config/strict-requests` requires the level",
+}
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
-NOT_STORED: set[str] = set()
+NOT_STORED: set[str] = {
+    "core.request:Request",
+    "server.config:NodeConfig",
+    "server.members.forwarding:_ForwardedRequest",
+}
 """The new or changed types that are only messages, settings or values in memory."""
 
 MOVED: dict[str, str] = {}
