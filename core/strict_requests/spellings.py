@@ -21,6 +21,9 @@ _SUBSCRIPTION = ("sys", "notifications/subscriptions/{name}")
 _HAS_DOUBTFUL_PARAMETERS = re.compile(r"/(?:access-key|paths-filter/[^/]+|subscriptions/[^/]+)$")
 """Matches every request path that can lead to one of the three routes above."""
 
+_TOKEN_CREATIONS = frozenset(
+    ("auth/token", pattern) for pattern in ("create", "create-orphan", "create/{role}", "access-key/{role}")
+)
 _NAMESPACE = ("sys", "namespaces/{path...}")
 _PREFIX_REVOCATIONS = frozenset(
     ("sys", f"{base}revoke-{kind}/{{prefix...}}") for base in ("", "leases/") for kind in ("prefix", "force")
@@ -33,6 +36,7 @@ class Spelling(enum.StrEnum):
     FINAL_SLASH = "final_slash"
     PREFIX_SLASH = "prefix_slash"
     INHERITING_ACCESS_KEY = "inheriting_access_key"
+    EMPTY_POLICIES = "empty_policies"
     EMPTY_PATHS_FILTER = "empty_paths_filter"
     EMPTY_NOTIFICATION_FILTER = "empty_notification_filter"
     EMPTY_AWS_FILTER = "empty_aws_filter"
@@ -58,7 +62,9 @@ def may_be_doubtful(request: Request) -> bool:
     """Return False if `find_doubt` finds nothing, wherever the request leads. This is cheap."""
     if request.operation not in _WRITES:
         return request.has_empty_filter
-    return request.has_final_slash or _HAS_DOUBTFUL_PARAMETERS.search(request.path) is not None
+    if request.has_final_slash or request.data.get("policies") == "":
+        return True
+    return _HAS_DOUBTFUL_PARAMETERS.search(request.path) is not None
 
 
 def find_doubt(
@@ -93,6 +99,9 @@ def find_doubt(
         problem = "an access key without a role or policies inherits all policies of the caller"
         advice = "name them in policies, or write to access-key/ROLE"
         return Doubt(Spelling.INHERITING_ACCESS_KEY, "policies", problem, advice)
+    if endpoint in _TOKEN_CREATIONS and request.data.get("policies") == "":
+        problem = "with an empty string as its policies, a token inherits all policies of the caller or the role"
+        return Doubt(Spelling.EMPTY_POLICIES, "policies", problem, "name them, or omit the parameter")
     if endpoint == _PATHS_FILTER and data["mode"] == "deny" and not any(data["paths"]):
         problem = "a deny filter without paths replicates every mount to the secondary"
         advice = "name the paths, or delete the filter"

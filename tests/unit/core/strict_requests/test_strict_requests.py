@@ -183,3 +183,12 @@ async def test_empty_value_does_not_turn_strict_rules_off() -> None:
     for value in (True, ""):
         await node.ask("update", "sys/config/vault-mode", {"enabled": True, "strict_rules": value})
     assert (await node.ask("read", "sys/config/vault-mode"))["strict_rules"]
+
+
+@pytest.mark.parametrize("route", ["create", "create-orphan", "create/ci", "access-key/ci"])
+async def test_empty_string_inherits_no_policies(route: str) -> None:
+    node = await strict_node()
+    await node.ask("update", "auth/token/roles/ci", {"allowed_policies": ["admin", "reader"]})
+    with pytest.raises(InvalidArgument, match="omit the parameter"):
+        await node.ask("update", f"auth/token/{route}", {"policies": ""})
+    await node.ask("update", f"auth/token/{route}", {"policies": []})
