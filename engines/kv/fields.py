@@ -232,6 +232,15 @@ PAGE: Mapping[str, Field] = {
     "more": Boolean("Report in `more` whether further keys follow this page.", default=False),
 }
 
+
+class _ExactNames(Texts):
+    """Names of secrets. In a list, an entry of spaces or commas is a name, and so is not blank."""
+
+    def check_blank(self, value: Any, name: str) -> bool:
+        has_name = isinstance(value, list | tuple) and any(value)
+        return not has_name and super().check_blank(value, name)
+
+
 DETAILED_PAGE: Mapping[str, Field] = {
     **PAGE,
     "details": Boolean("Return the metadata of each secret in `secrets`.", default=False),
@@ -241,7 +250,7 @@ DETAILED_PAGE: Mapping[str, Field] = {
         count_max=100,
         if_empty=IfEmpty.EVERYTHING,
     ),
-    "names": Texts(
+    "names": _ExactNames(
         "With `details`: list only these secrets, in this order and in one page.",
         count_max=100,
         if_empty=IfEmpty.EVERYTHING,

@@ -97,3 +97,12 @@ async def test_null_cas_overwrites_nothing_in_vault_mode(operation: str, vault_m
             await node.ask(operation, "secret/data/db", write)
     else:
         assert (await node.ask(operation, "secret/data/db", write))["version"] == 2
+
+
+async def test_blank_names_do_not_list_every_secret() -> None:
+    node = await CoreNode().bootstrap()
+    for name in ("db", ","):
+        await node.ask("update", f"secret/data/{name}", {"data": {"a": "b"}})
+    assert (await node.ask("list", "secret/metadata", {"details": True, "names": [","]}))["keys"] == [","]
+    with pytest.raises(InvalidArgument, match="names has only blank entries"):
+        await node.ask("list", "secret/metadata", {"details": True, "names": [""]})
