@@ -65,7 +65,7 @@ CORRECTIONS = (
     Correction(
         area="other blank lists",
         change="Where an empty list allows or inherits everything, [a list that has only blank"
-        " entries](../../reference/vault-api.md#empty-and-blank-lists) is rejected, as in a CA's name constraints, a"
+        " entries](../reference/vault-api.md#empty-and-blank-lists) is rejected, as in a CA's name constraints, a"
         " token role's policies and `pgp_keys`. In an SSH role's `allowed_critical_options`, it allows no option",
         action=_SET_VARIABLE,
         reason="security",

@@ -20,7 +20,7 @@ CORRECTIONS = (
         " of another cluster. `holdfast read -format=raw` follows no redirect to an address outside the context",
         action="Pass `-context`, or the other cluster's `-address`. Add every node to the context",
         reason="security",
-        advisories=("HF-204",),
+        advisories=("HF-197",),
         wider_access="",
         check="your clients and scripts",
     ),
@@ -46,8 +46,8 @@ CORRECTIONS = (
     Correction(
         feature="PKI and SSH",
         area="host CAs of holdfast ssh",
-        change="`holdfast ssh -host-key-mount-point` trusts every issuer of the mount if its user may list them. It"
-        " trusted only the default issuer, and so rejected hosts during a rotation",
+        change="With `-host-key-mount-point`, `holdfast ssh` trusts every issuer of the mount if its user may list"
+        " them. It trusted only the default issuer, and so rejected hosts during a rotation",
         action="Delete each issuer that should no longer be trusted",
         reason="safety",
         wider_access="A host with a certificate of another issuer of that mount is accepted",
