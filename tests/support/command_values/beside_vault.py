@@ -1,5 +1,6 @@
 """Varies the values of Vault's commands, and compares `holdfast-vault` on Holdfast with Vault's command on Vault."""
 
+import contextlib
 import re
 import shlex
 from collections import Counter
@@ -34,12 +35,13 @@ _KNOWN = (
     (r"-(field|path|id|version)=' '", "exit code: [12] instead of 0|output: lacks|requests|state"),
     (r"=' '", r'state: \S+ is " " instead of ""'),
     (r"(enable|tune) -", r"state: (lacks )?\S+config\.\w+_(keys|headers|accessors)( is a list of 1 .*)?$"),
-    (r"-user-lockout-\S+duration= ", r"state: lacks \S+user_lockout_config"),
+    (r"-user-lockout-\S*duration= ", r"state: lacks \S+user_lockout_config"),
     (r"-identity-token-key=(' ')? ", "requests: adds the parameter identity_token_key"),
+    (r"set-config -[a-z-]+=$", "exit code: 2 instead of 0"),
     (r"plugin list -detailed", "requests: lacks read sys/plugins/catalog"),
     (r"secrets list", r"output: \S+options is an object instead of null"),
 )
-"""Patterns of a case and of its difference, for `Difference.INVALID_VALUES`; the last two for `FEWER_REQUESTS`."""
+"""Patterns of a case and of its difference, for the rows `INVALID_VALUES`, `REJECTED` and `FEWER_REQUESTS`."""
 
 
 def generate(commands: Mapping[str, Sequence[str]]) -> Iterator[Case]:
@@ -75,7 +77,7 @@ def compare(directory: Path, is_selected: Callable[[str], bool], counts: Counter
     """Run the selected cases on both products, and yield each difference that the manual does not list."""
     flags = {command: dict(corpus.list_commands(vault_command(), command.split()))[command] for command in corpus.USES}
     cases = [case for case in dict.fromkeys(generate(flags)) if is_selected(case.script)]
-    with start_products(directory) as (vault, holdfast), ThreadPoolExecutor() as pool:
+    with contextlib.chdir(directory), start_products(directory) as (vault, holdfast), ThreadPoolExecutor() as pool:
         running = pool.submit(vault.observe_alone, cases)
         ours = holdfast.observe_alone(cases)
         theirs = running.result()

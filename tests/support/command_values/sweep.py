@@ -46,6 +46,13 @@ def sweep(directory: Path, select: Callable[[Case], bool], counts: Counter[str])
             yield from _run_without_strictness(api, runner, name, deep, counts)
 
 
+def _is_exempt(case: Case) -> bool:
+    """Return whether the changes of a case may differ. A migration is not stopped for its context or its source."""
+    if case.command.startswith("migrate ") and case.subject.endswith(("_CONTEXT", "VAULT_NAMESPACE")):
+        return True
+    return case.command in _REVOCATIONS or f"{case.command} {case.subject}" in _CLEARED_GRANTS + _REJECTED_BY_NODE
+
+
 def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], counts: Counter[str]) -> Iterator[str]:
     run = functools.cache(runner.run)
     for case in selected:
@@ -53,11 +60,7 @@ def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], 
         counts["strict runs"] += 1
         if varied.traceback:
             yield f"{case.varied}\n{varied.traceback}"
-        if (
-            varied.changes
-            and name not in _REVOCATIONS
-            and f"{name} {case.subject}" not in _CLEARED_GRANTS + _REJECTED_BY_NODE
-        ):
+        if varied.changes and not _is_exempt(case):
             counts["comparisons"] += 1
             if further := varied.changes - run(case.intended).changes:
                 yield f"{case.varied}\n  asks for {min(further)}\n  instead of {set(run(case.intended).changes)}"
