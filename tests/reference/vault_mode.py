@@ -34,8 +34,8 @@ A new cluster has it only if you choose it. A snapshot import turns it on, and s
 writes, and `-dev-vault-mode` turn it on when a new cluster is initialized. Secondaries follow their primary.
 
 ## Strict rules
-With `strict_rules`, the rows "lists" and "templates" stay off, as in OpenBao: `deny` on `a/b/*` then also hides the names
-in `a/b/`. The package, the Compose file, `make run` and the tutorials turn it on in a new cluster, with
+With `strict_rules`, the rows "lists" and "templates" stay off, as in OpenBao: `deny` on `a/b/*` then also hides the
+names in `a/b/`. The package, the Compose file, `make run` and the tutorials turn it on in a new cluster, with
 `strict_rules: true` in node.yaml or `-dev-strict-rules`. A snapshot import keeps the rules of its source: it turns the
 setting off for Vault, and on for OpenBao. To change it, run
 `holdfast write sys/config/vault-mode enabled=true strict_rules=false`, or `true`.
