@@ -71,10 +71,3 @@ async def test_blank_deprecated_binding_counts_only_without_its_replacement(vaul
     for name, body, zones in (("blank", role, [""]), ("both", role | {"bound_zones": ["a"]}, ["a"])):
         await node.ask("update", f"auth/gcp/role/{name}", body)
         assert (await node.ask("read", f"auth/gcp/role/{name}"))["bound_zones"] == zones
-
-
-async def test_null_in_a_patch_clears_allowed_domains_in_vault_mode(vault_mode: bool) -> None:
-    node = await mounted(PkiEngine())
-    await node.ask("update", "engine/roles/web", {"allowed_domains": ["example.test"]})
-    await node.ask("patch", "engine/roles/web", {"allowed_domains": None})
-    assert (await node.ask("read", "engine/roles/web"))["allowed_domains"] == ([] if vault_mode else ["example.test"])

@@ -110,7 +110,7 @@ def replication_filter(_: Surroundings) -> Area:
 
 def audit(surroundings: Surroundings) -> Area:
     """A device must not begin to log secrets in the clear."""
-    options = {"file_path": str(surroundings.new_folder() / "audit.log"), "log_raw": "false"}
+    options = {"file_path": str(surroundings.new_folder() / "audit-$n.log"), "log_raw": "false"}
     device = write("sys/audit/file$n", type="file", options=options)
     probe = read(
         "sys/audit",
