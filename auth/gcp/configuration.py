@@ -69,7 +69,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     iam: str = ""
     crm: str = ""
     without_scheme: tuple[str, ...] = ()
-    """The endpoints that were written as HOST or HOST:PORT. They are stored as URLs, which every release can use."""
+    """The endpoints that were written as HOST or HOST:PORT, from feature level 8. They are stored as URLs."""
     credentials: Credentials | None = None
     iam_alias: Annotated[
         str,
@@ -138,6 +138,8 @@ async def _from_request(ctx: HandlerContext, view: StorageView, before: Config |
         name: url and check_http_url(_HTTPS + url if name in hosts else url, "custom_endpoint")
         for name, url in sent.items()
     }
+    if hosts:
+        (await view.feature_level()).require(FeatureLevel.V0_9, "a custom_endpoint without a scheme")
     without_scheme = tuple(sorted(hosts | (set(before.without_scheme) - sent.keys())))
     config = msgspec.structs.replace(updated(before, ctx.data), without_scheme=without_scheme, **urls)
     if (text := ctx.data["credentials"]) is not None:

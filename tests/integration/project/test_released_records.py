@@ -20,6 +20,7 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "auth.gcp.configuration:Config.without_scheme": "an endpoint without a scheme requires the level",
     "core.pipeline.response_codec:_EncodedResponse.doubt": "never stored: it is set after the commit, for a worker",
     "core.strict_requests.state:_Setting": "`sys/config/strict-requests` requires the level",
 }

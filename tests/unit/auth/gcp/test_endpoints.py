@@ -2,6 +2,7 @@
 
 import pytest
 from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.samples.gcp import credentials
 
 from holdfast.auth.gcp import GcpMethod
@@ -9,7 +10,8 @@ from holdfast.auth.gcp.configuration import Config
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin.records import decoded
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 CONFIG = "auth/gcp/config"
@@ -29,7 +31,6 @@ async def stored_config(node: CoreNode) -> Config | None:
 
 @pytest.mark.parametrize("host", ["localhost", "localhost:1", "127.0.0.1:1", "[::1]:1", "localhost/iam"])
 async def test_endpoint_is_stored_as_a_url_and_read_as_written(host: str) -> None:
-    """An earlier release, which does not know the spelling, therefore uses the same URL."""
     node = await new_node()
     for written in (host, f"https://{host}", host):
         await node.ask("update", CONFIG, {"custom_endpoint": {"iam": written}})
@@ -55,3 +56,11 @@ async def test_only_another_server_needs_the_credentials_again() -> None:
     await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "iam.googleapis.com"}})
     with pytest.raises(InvalidArgument, match="credentials is missing"):
         await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "localhost"}})
+
+
+async def test_endpoint_without_a_scheme_needs_feature_level_8() -> None:
+    node = await new_node()
+    await set_level(node, FeatureLevel.V0_8)
+    with pytest.raises(FailedPrecondition, match="feature level 8"):
+        await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "localhost:1"}})
+    await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "https://localhost:1"}})
