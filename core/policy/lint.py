@@ -130,7 +130,7 @@ def listable_denied_folders(rules: Sequence[Rule]) -> dict[int, str]:
     if not denials:
         return {}
     acl = Acl({"": rules})
-    shapes = tuple(source.rule.template and source.rule.template.shape for source in acl.unfilled)
+    shapes = tuple(source.rule.template.shape if source.rule.template else None for source in acl.unfilled)
     loose, strict = (Acl.union([acl], vault_mode=True, strict=is_strict).filled(shapes) for is_strict in (False, True))
     messages = {}
     for rule in denials[:_FOLDERS_MAX]:
