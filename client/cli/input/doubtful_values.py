@@ -39,7 +39,7 @@ def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
         return
     consequence = find_consequence(app.command, parameters)
     doubts = [] if consequence is Consequence.READS else list(_describe_empty_parameters(app))
-    context_doubts = []
+    context_doubts: list[tuple[str, str]] = []
     if consequence is not Consequence.LOCAL:
         with suppress(LocalError):  # the command reports an invalid setting itself
             app = app.for_holdfast()
