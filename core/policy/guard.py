@@ -122,7 +122,7 @@ async def enforce_conditions(
         )
         if ctx.moved_from is None:
             return pending
-        flag = f"-namespace={ctx.scope.path or 'root'}"
+        flag = f"-namespace={ctx.scope.path.rstrip('/') or 'root'}"
         warning = f"the request awaits approval in the namespace of its token or lease: approvers must use {flag}"
         return msgspec.structs.replace(pending, warnings=(warning,))
 

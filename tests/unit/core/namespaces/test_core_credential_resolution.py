@@ -442,7 +442,7 @@ async def test_moved_request_is_approved_in_the_namespace_that_its_response_name
     assert await credential.works()
     await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting.wrap_info["token"]})
     assert not await credential.works()
-    assert "-namespace=team/" in waiting.warnings[0]
+    assert waiting.warnings[0].endswith("-namespace=team")
 
 
 async def test_global_key_of_an_excluded_namespace_is_not_reported_as_revoked() -> None:
