@@ -28,6 +28,10 @@ CONTEXTS_DIRECTORY_NAME = ".holdfast-contexts"
 CONTEXT_VARIABLE = "HOLDFAST_CONTEXT"
 RUN_CONTEXT_VARIABLE = "HOLDFAST_RUN_CONTEXT"
 """The context that `holdfast run` passes to its program. Only the `holdfast` command reads it."""
+RUN_NAMESPACE_VARIABLE = "HOLDFAST_RUN_NAMESPACE"
+"""The namespace of the enclosing `holdfast run`, as it was typed. It applies only with that command's context."""
+RUN_IGNORED_VARIABLE = "HOLDFAST_RUN_IGNORED"
+"""The names of the empty variables that the -context of the enclosing `holdfast run` overrode, with commas between."""
 VARIABLE_PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 TOKEN_BYTES_MAX = 8192
 """The maximum size of a token or a token file, in bytes."""

@@ -15,6 +15,11 @@ from holdfast.client.cli.differences import VAULT_COMMANDS, Difference, Scope
 from holdfast.client.config import find_home
 
 
+def has_stray_slash(value: str) -> bool:
+    """Return whether a namespace or a mount begins or ends with a slash, or contains two in a row."""
+    return "/" in value and "" in value.strip().split("/")
+
+
 @dataclass
 class Invocation:
     """The state of one run. `settings` holds the values of the global flags."""

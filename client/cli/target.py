@@ -12,12 +12,13 @@ import click
 
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.input.data import named_values
-from holdfast.client.cli.invocation import Invocation
+from holdfast.client.cli.invocation import Invocation, has_stray_slash
 from holdfast.client.cli.local_ca import trust_local_ca
 from holdfast.client.config import (
     CONTEXT_VARIABLE,
     CONTEXTS_DIRECTORY_NAME,
     RUN_CONTEXT_VARIABLE,
+    RUN_NAMESPACE_VARIABLE,
     TOKEN_FILE_NAME,
     VARIABLE_PREFIXES,
     ClientConfig,
@@ -76,13 +77,35 @@ class Target(Invocation):
         """Whether a context might apply to the same command without its -address."""
         return "addresses" in self.settings and self._has_contexts and self.context is None
 
+    @property
+    def _inherits_namespace(self) -> bool:
+        """Whether an enclosing `holdfast run` passed on a namespace, and its context applies without -context."""
+        if RUN_NAMESPACE_VARIABLE not in self.environment or "context" in self.settings or self.context is None:
+            return False
+        return self.context.name == self.environment.get(RUN_CONTEXT_VARIABLE, "").strip()
+
+    def find_typed_namespace(self) -> tuple[str, str] | None:
+        """Return the flag or the variable that decides the namespace, and its value as typed. None if there is none."""
+        if "namespace" in self.settings:
+            return "-namespace", self.settings["namespace"]
+        if self._inherits_namespace:
+            return RUN_NAMESPACE_VARIABLE, self.environment[RUN_NAMESPACE_VARIABLE]
+        names = () if self.context else (f"{prefix}_NAMESPACE" for prefix in VARIABLE_PREFIXES)
+        return next(((name, value) for name in names if (value := self.variables.get(name, "").strip())), None)
+
     def may_have_doubtful_values(self) -> bool:
-        """Return whether a value is empty, or a context overrides a variable that may name another target."""
+        """Return whether a value or a namespace's segment is empty, or an ignored variable may name another target."""
         variables = {name: value for name, value in self.variables.items() if name.startswith(VARIABLE_PREFIXES)}
         if self.empty_parameters or not all(map(str.strip, variables.values())):
             return True
+        namespaces = [value for name, value in variables.items() if name.endswith("_NAMESPACE")]
+        if any(map(has_stray_slash, [self.settings.get("namespace", ""), *namespaces])):
+            return True
+        if "context" in self.settings and CONTEXT_VARIABLE in variables:
+            return True
         try:
-            names_target = any(name.endswith(("_ADDR", "_NAMESPACE")) for name in variables)
+            ignorable = variables.keys() - {RUN_NAMESPACE_VARIABLE}
+            names_target = any(name.endswith(("_ADDR", "_NAMESPACE")) for name in ignorable)
             return names_target and self.for_holdfast().context is not None
         except LocalError:  # a command that needs the context reports it
             return False
@@ -111,7 +134,7 @@ class Target(Invocation):
             flags = {"context": self.context.name}
         else:
             flags = {"address": self.settings["addresses"]} if self.settings.get("addresses") else {}
-        if "namespace" in self.settings:
+        if "namespace" in self.settings or self._inherits_namespace:
             flags["namespace"] = self.config(token="").namespace or "root"
         return "".join(f" -{name}={shlex.quote(value)}" for name, value in flags.items())
 
@@ -192,6 +215,8 @@ class Target(Invocation):
         if self.context is not None:
             from holdfast.client.contexts.selection import context_settings
 
+            if self._inherits_namespace:
+                flags.setdefault("namespace", self.environment[RUN_NAMESPACE_VARIABLE])
             return ClientConfig(**context_settings(self.context, self.environment, flags | overrides))
         environment = {**self.environment, CONTEXT_VARIABLE: ""}
         return trust_local_ca(ClientConfig.from_environment(environment, home=self.home, **(flags | overrides)))

@@ -20,6 +20,7 @@ from holdfast.client.config import (
     CONTEXT_VARIABLE,
     HTTPS_PORT,
     RUN_CONTEXT_VARIABLE,
+    RUN_IGNORED_VARIABLE,
     VARIABLE_PREFIXES,
     lookup,
     parse_address,
@@ -94,20 +95,45 @@ def find_empty_selectors(environment: Mapping[str, str], flags: Mapping[str, Any
     """Return the empty variables that leave the choice to the selected context, given that a context applies."""
     if "context" in flags or "addresses" in flags or environment.get(CONTEXT_VARIABLE, "").strip():
         return []
+    is_inherited = environment.get(RUN_CONTEXT_VARIABLE, "").strip()
+    settled = environment.get(RUN_IGNORED_VARIABLE, "").split(",") if is_inherited else []
+    return [name for name in list_empty_selectors(environment) if name not in settled]
+
+
+def list_empty_selectors(environment: Mapping[str, str]) -> list[str]:
+    """Return the empty variables that would choose the cluster if they had a value."""
     selectors = (CONTEXT_VARIABLE, *(f"{prefix}_ADDR" for prefix in VARIABLE_PREFIXES), RUN_CONTEXT_VARIABLE)
     return [name for name in selectors if name in environment and not environment[name].strip()]
 
 
-def find_contradictions(context: Context, environment: Mapping[str, str], flags: Mapping[str, Any]) -> list[str]:
-    """Return the ignored variables that name another cluster or namespace. A setting's own flag settles the matter."""
-    checks = (("addresses", "ADDR", _shares_node), ("namespace", "NAMESPACE", _has_namespace))
-    return [
-        name
-        for setting, suffix, agrees in checks
-        if setting not in flags
-        for name in (f"{prefix}_{suffix}" for prefix in VARIABLE_PREFIXES)
-        if (value := environment.get(name, "").strip()) and not agrees(context, value)
-    ]
+def find_contradictions(
+    store: ContextStore, context: Context, namespace: str, environment: Mapping[str, str], flags: Mapping[str, Any]
+) -> dict[str, str]:
+    """Return the ignored variables that name another target, each with what differs: "cluster" or "namespace".
+
+    namespace: the one that the command uses. A setting's own flag settles the matter.
+    """
+    addresses = _read_variables(environment, "ADDR")
+    namespaces = _read_variables(environment, "NAMESPACE")
+    if (name := environment.get(CONTEXT_VARIABLE, "").strip()) not in ("", context.name):
+        try:
+            other = store.load(name)
+        except LocalError:  # nothing shows that it means the same cluster
+            addresses[CONTEXT_VARIABLE] = ""
+        else:
+            addresses[CONTEXT_VARIABLE] = ",".join(other.addresses)
+            namespaces[CONTEXT_VARIABLE] = str(other.settings.get("namespace", ""))
+    found = {}
+    if "namespace" not in flags:
+        found |= {name: "namespace" for name, value in namespaces.items() if not _is_namespace(namespace, value)}
+    if "addresses" not in flags:
+        found |= {name: "cluster" for name, value in addresses.items() if not _shares_node(context, value)}
+    return found
+
+
+def _read_variables(environment: Mapping[str, str], suffix: str) -> dict[str, str]:
+    names = (f"{prefix}_{suffix}" for prefix in VARIABLE_PREFIXES)
+    return {name: value for name in names if (value := environment.get(name, "").strip())}
 
 
 def _shares_node(context: Context, addresses: str) -> bool:
@@ -120,8 +146,8 @@ def _shares_node(context: Context, addresses: str) -> bool:
     return not named.isdisjoint(map(parse_address, context.addresses))
 
 
-def _has_namespace(context: Context, namespace: str) -> bool:
-    return (namespace.strip("/") or "root") == str(context.settings.get("namespace", "root"))
+def _is_namespace(namespace: str, value: str) -> bool:
+    return (value.strip("/") or "root") == (namespace or "root")
 
 
 def context_settings(context: Context, environment: Mapping[str, str], overrides: Mapping[str, Any]) -> dict[str, Any]:

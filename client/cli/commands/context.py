@@ -9,7 +9,10 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.doubtful import OnStrict, report_doubtful
 from holdfast.client.cli.groups import SETTINGS, Command, Group
+from holdfast.client.cli.input.paths import describe_stray_slash
+from holdfast.client.cli.invocation import has_stray_slash
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.config import CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE
 from holdfast.client.contexts import model
@@ -66,6 +69,9 @@ def set_(app: App, name: str) -> None:
     for setting in model.FILE_SETTINGS:
         if (path := defined.settings.get(setting)) and not path.is_file():
             raise LocalError(f"{path} is not a file. A context stores the path, so it must exist.", field=setting)
+    if has_stray_slash(namespace := app.settings.get("namespace", "")):
+        problem, advice = describe_stray_slash("-namespace", namespace, instead_of_nothing="omit -namespace")
+        report_doubtful(app, problem, advice, on_strict=OnStrict.WARN)
     store = ContextStore(app.home)
     changes = _describe_changes(store, defined)
     store.save(defined)

@@ -148,6 +148,7 @@ def lock(app: App, path: str | None) -> None:
       holdfast namespace lock -namespace=team -yes
     """
     lock_path = _lock_path(app, "lock", path)
+    app.print_target()
     with app.client() as client:
         namespaces_dialect(app).show_namespace(client.logical.write(lock_path))
 
@@ -172,6 +173,7 @@ def unlock(app: App, path: str | None, unlock_key: str) -> None:
     unlock_path = _lock_path(app, "unlock", path)
     key = InputReader().read("the unlock key").strip() if unlock_key == "-" else unlock_key
     app.write(unlock_path, {"unlock_key": key} if key else None)
+    app.print_target()
     app.print_message("Unlocked.")
 
 

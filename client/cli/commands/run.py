@@ -21,7 +21,14 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.paths import locate
 from holdfast.client.cli.kv.requests import SecretLocation
-from holdfast.client.config import CONTEXT_VARIABLE, RUN_CONTEXT_VARIABLE, ClientConfig
+from holdfast.client.config import (
+    CONTEXT_VARIABLE,
+    RUN_CONTEXT_VARIABLE,
+    RUN_IGNORED_VARIABLE,
+    RUN_NAMESPACE_VARIABLE,
+    VARIABLE_PREFIXES,
+    ClientConfig,
+)
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT, keep_token
 from holdfast.client.system import programs, require_unix, signals
@@ -123,7 +130,7 @@ def run(
         )
     from holdfast.client.agent.secrets import Secrets
 
-    context_variable = _pass_on_context(app)
+    context_variables = _pass_on_context(app)
     with app.quiet_client() as client:
         places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in bindings)}
         news = threading.Event()
@@ -139,7 +146,7 @@ def run(
         )
 
         def read() -> dict[str, str]:
-            return context_variable | _read(secrets, places, bindings)
+            return context_variables | _read(secrets, places, bindings)
 
         variables = read()
         if notify:
@@ -152,12 +159,31 @@ def run(
 
 
 def _pass_on_context(app: App) -> dict[str, str]:
-    """Return the variable with which the program's own `holdfast` commands keep this command's context."""
+    """Return the variables with which the program's own `holdfast` commands keep this context and namespace.
+
+    The namespace is passed as it was typed, so that a command that changes something can report a doubtful one.
+    """
     if app.context is None:
         return {}
-    if (named := app.environment.get(CONTEXT_VARIABLE, "").strip()) not in ("", app.context.name):
-        app.caution(f"{CONTEXT_VARIABLE} is set, so the program's own `holdfast` commands use the context {named}.")
-    return {RUN_CONTEXT_VARIABLE: app.context.name}
+    from holdfast.client.contexts.selection import list_empty_selectors
+
+    _warn_of_overriding_variable(app, app.context.name)
+    _, namespace = app.find_typed_namespace() or ("", app.config().namespace or "root")
+    variables = {RUN_CONTEXT_VARIABLE: app.context.name, RUN_NAMESPACE_VARIABLE: namespace}
+    if "context" in app.settings and (ignored := list_empty_selectors(app.environment)):
+        variables[RUN_IGNORED_VARIABLE] = ",".join(ignored)
+    return variables
+
+
+def _warn_of_overriding_variable(app: App, context: str) -> None:
+    """Name the variable that outranks the context in the program's own commands, if there is one."""
+    names = (CONTEXT_VARIABLE, *(f"{prefix}_ADDR" for prefix in VARIABLE_PREFIXES))
+    values = {name: value for name in names if (value := app.environment.get(name, "").strip())}
+    if not values or values.get(CONTEXT_VARIABLE) == context:
+        return
+    name = next(iter(values))
+    target = f"the context {values[name]}" if name == CONTEXT_VARIABLE else f"that address, not the context {context}"
+    app.caution(f"{name} is set, so the program's own `holdfast` commands use {target}.")
 
 
 def _in_vault_mode(config: ClientConfig, *, verify: bool) -> bool:

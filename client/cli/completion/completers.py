@@ -94,7 +94,7 @@ def plugins(kind: str) -> Completer:
 
 def _namespaces(client: Client, typed: str) -> Iterable[str]:
     within = _directory(typed)
-    return (within + key for key in _keys(client, f"{within}sys/namespaces"))
+    return (within + key.rstrip("/") for key in _keys(client, f"{within}sys/namespaces"))  # a final slash is doubtful
 
 
 def _leases(client: Client, typed: str) -> Iterable[str]:

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+from holdfast.client.cli.input.paths import describe_stray_slash
+from holdfast.client.cli.invocation import has_stray_slash
 from holdfast.client.cli.requests.consequences import Consequence, find_consequence
-from holdfast.client.config import CONTEXT_VARIABLE, VARIABLE_PREFIXES
+from holdfast.client.config import CONTEXT_VARIABLE, RUN_NAMESPACE_VARIABLE, VARIABLE_PREFIXES
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
@@ -40,17 +42,23 @@ def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
     consequence = find_consequence(app.command, parameters)
     doubts = [] if consequence is Consequence.READS else list(_describe_empty_parameters(app))
     context_doubts: list[tuple[str, str]] = []
+    slash_doubts: list[tuple[str, str]] = []
     if consequence is not Consequence.LOCAL:
         with suppress(LocalError):  # the command reports an invalid setting itself
             app = app.for_holdfast()
             context_doubts += _describe_context_doubts(app)
-            doubts += () if consequence is Consequence.READS else _describe_empty_variables(app)
+            if consequence is not Consequence.READS:
+                doubts += _describe_empty_variables(app)
+                slash_doubts += _describe_namespace_slashes(app)
     stops_change = OnStrict.REJECT if consequence is Consequence.CHANGES else OnStrict.WARN
     stops_migration = OnStrict.REJECT if consequence is Consequence.MIGRATES else stops_change
     for problem, advice in context_doubts:
         report_doubtful(app, problem, advice, on_strict=stops_change)
     for problem, advice in doubts:
         report_doubtful(app, problem, advice, on_strict=stops_migration)
+    asks = OnStrict.CONFIRM if stops_migration is OnStrict.REJECT else OnStrict.WARN
+    for problem, advice in slash_doubts:
+        report_doubtful(app, problem, advice, on_strict=asks)
 
 
 def _warn_of_values_that_vault_rejects(app: App) -> None:
@@ -67,23 +75,34 @@ def _describe_empty_parameters(app: App) -> Iterator[tuple[str, str]]:
             yield f"{name} is empty, as with an unset variable", advice or "give it a value, or omit it"
 
 
+def _describe_namespace_slashes(app: App) -> Iterator[tuple[str, str]]:
+    name, value = app.find_typed_namespace() or ("", "")
+    if has_stray_slash(value):
+        name = "`holdfast run` with -namespace" if name == RUN_NAMESPACE_VARIABLE else name
+        problem, advice = describe_stray_slash(name, value, instead_of_nothing=f"write {name}=root")
+        yield f"{problem}. The target is {app.describe_target()}", advice
+
+
 def _describe_context_doubts(app: App) -> Iterator[tuple[str, str]]:
     if app.context is None:
         return
     from holdfast.client.contexts.selection import find_contradictions, find_empty_selectors
+    from holdfast.client.contexts.store import ContextStore
 
     for name in find_empty_selectors(app.environment, app.settings):
         yield f"{name} is empty, so this command uses the {app.describe_target()}", "give it a value, or unset it"
-    for name in find_contradictions(app.context, app.environment, app.settings):
-        subject, advice = (
-            ("cluster", "unset it") if name.endswith("_ADDR") else ("namespace", "pass -namespace instead")
-        )
+    namespace = app.config(token="").namespace
+    contradictions = find_contradictions(ContextStore(app.home), app.context, namespace, app.environment, app.settings)
+    for name, subject in contradictions.items():
+        advice = "unset it" if subject == "cluster" else "pass -namespace instead"
         yield f"{name} names another {subject}, but is ignored: this command uses the {app.describe_target()}", advice
 
 
 def _describe_empty_variables(app: App) -> Iterator[tuple[str, str]]:
     for name in _find_empty_variables(app):
-        if not name.endswith("_TOKEN"):
+        if name == RUN_NAMESPACE_VARIABLE:
+            yield f"`holdfast run` got an empty -namespace. The target is {app.describe_target()}", "give it a value"
+        elif not name.endswith("_TOKEN"):
             yield f"{name} is empty, so it is ignored. The target is {app.describe_target()}", "set it, or unset it"
         elif app.command not in ("auth", "login") and app.config().token:
             yield f"{name} is empty, so this command uses another token", "set it, or unset it"
@@ -98,6 +117,9 @@ def _find_empty_variables(app: App) -> Iterator[str]:
         names = [name for prefix in VARIABLE_PREFIXES if (name := f"{prefix}_{suffix}") in variables]
         if names and not variables[names[0]].strip():
             yield names[0]
+    typed, namespace = app.find_typed_namespace() or ("", "")
+    if typed == RUN_NAMESPACE_VARIABLE and not namespace.strip():
+        yield typed
     has_address = "addresses" in app.settings or variables.get("HOLDFAST_ADDR", "").strip()
     if app.context is None and not has_address and not variables.get(CONTEXT_VARIABLE, "unset").strip():
         yield CONTEXT_VARIABLE

@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING
 
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.invocation import has_stray_slash
 from holdfast.client.cli.output.formats import plain
 from holdfast.client.local_errors import LocalError
 
@@ -42,6 +43,8 @@ def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_fla
             _require_segments(path, mount if has_mount else "")
         elif use is PathUse.REVOCATION:
             _require_segments(path.strip("/"), "")
+    if use is PathUse.RECURSIVE or (use is PathUse.CHANGE and not has_mount):
+        _check_mount(app, mount)
     doubtful = {path: flaw for path in paths if (flaw := _find_flaw(use, path, has_mount=has_mount))}
     if not doubtful:
         return
@@ -55,6 +58,26 @@ def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_fla
         f"if that is deliberate, write {spellings}{f', with {folder_flag}' if folder_flag else ''}",
         on_strict=OnStrict.CONFIRM,
     )
+
+
+def describe_stray_slash(name: str, value: str, *, instead_of_nothing: str) -> tuple[str, str]:
+    """Return the problem and the advice for a flag or a variable whose value has an empty segment.
+
+    instead_of_nothing: the advice if the value has only slashes.
+    """
+    spelling = plain("/".join(filter(None, value.strip().split("/"))))
+    return (
+        f"{name}={plain(value)} has a stray slash, as if a variable were empty",
+        f"if that is deliberate, {f'write {name}={spelling}' if spelling else instead_of_nothing}",
+    )
+
+
+def _check_mount(app: App, mount: str) -> None:
+    if has_stray_slash(mount):
+        from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+
+        problem, advice = describe_stray_slash("-mount", mount, instead_of_nothing="omit -mount")
+        report_doubtful(app, problem, advice, on_strict=OnStrict.CONFIRM)
 
 
 def _require_segments(path: str, mount: str) -> None:

@@ -19,6 +19,8 @@ class Consequence(enum.Enum):
     READS = enum.auto()
     REVOKES = enum.auto()
     """It revokes or seals, which must not fail in an emergency."""
+    AUTHENTICATES = enum.auto()
+    """It gets or renews a token, which a revocation may need."""
     MIGRATES = enum.auto()
     CHANGES = enum.auto()
 
@@ -78,15 +80,19 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "operator replication": "revoke-secondary",
         "token": "revoke",
     },
+    Consequence.AUTHENTICATES: {"": "auth login", "token": "renew"},
 }
 """The subcommands of each group."""
 
 _READING_SWITCHES = ("preview", "dry_run", "status")
 
-_REVOKING_PATH = re.compile(
-    r"(.+/)?(sys/seal|(sys|sys/leases|auth/token)/revoke[a-z-]*(/.*)?|revoke(-with-key|-secondary)?"
-    r"|auth/.+/secret-id(-accessor)?/destroy)"
-)
+_APPROLE_DESTROY = r"auth/.+/secret-id(-accessor)?/destroy"
+_REVOKING_PATHS = {
+    "write": r"(.+/)?(sys/seal|(sys|sys/leases|auth/token)/revoke[a-z-]*(/.*)?|revoke(-with-key|-secondary)?"
+    rf"|{_APPROLE_DESTROY})",
+    "delete": rf"(.+/)?{_APPROLE_DESTROY}",
+}
+"""The paths at which a generic command revokes or seals."""
 
 
 def find_consequence(command: str, parameters: Mapping[str, Any]) -> Consequence:
@@ -97,7 +103,9 @@ def find_consequence(command: str, parameters: Mapping[str, Any]) -> Consequence
             return consequence
     if any(parameters.get(switch) is True for switch in _READING_SWITCHES):
         return Consequence.READS
-    is_revoking_path = command in ("write", "delete") and _REVOKING_PATH.fullmatch(parameters["path"].strip("/"))
+    is_revoking_path = command in _REVOKING_PATHS and re.fullmatch(
+        _REVOKING_PATHS[command], parameters["path"].strip("/")
+    )
     if is_revoking_path or parameters.get("revoke") is True:
         return Consequence.REVOKES
     return Consequence.MIGRATES if group == "migrate" else Consequence.CHANGES

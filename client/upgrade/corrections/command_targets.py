@@ -6,8 +6,9 @@ CORRECTIONS = (
     Correction(
         feature="Agent, command and clients",
         area="context of a program under run",
-        change="The `holdfast` commands of a program that `holdfast run` started with a context use that context. They"
-        " used the selected one, or the default address. An address variable still takes precedence",
+        change="The `holdfast` commands of a program that `holdfast run` started with a context use that context and"
+        " the namespace of `run`. They used the selected one, or the default address. An address variable still takes"
+        " precedence",
         action="If such a command should reach another cluster, give it `-context` or `HOLDFAST_ADDR`",
         reason="safety",
         wider_access="",

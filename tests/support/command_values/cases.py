@@ -24,6 +24,11 @@ class Variation(enum.StrEnum):
     EMPTY = "empty"
     BLANK = "blank"
     REPEATED = "repeated"
+    FINAL_SLASH = "final slash"
+    ONLY_SLASH = "only slash"
+
+
+OF_ANY_VALUE = (Variation.EMPTY, Variation.BLANK, Variation.REPEATED)
 
 
 class Line(NamedTuple):
@@ -69,13 +74,14 @@ def generate(name: str, command: click.Command) -> Iterator[Case]:
     for option in [*own, *(option for option in GLOBAL_OPTIONS if taken.isdisjoint(option.opts))]:
         yield from _vary_flag(name, command, option)
     yield from _vary_arguments(name, command)
+    yield from _vary_slashes(name, command)
     shared = _read_shared_variables()
     texts = [command.help or "", *(option.help or "" for option in own)]
     for variable in dict.fromkeys([*shared, *_VARIABLE.findall(" ".join(texts))]):
         usual = build_usual_line(name, command).words
         value = samples.VARIABLES.get(variable.partition("_")[2], "sample")
         twice = tuple((f"{prefix}_{variable.partition('_')[2]}", value) for prefix in VARIABLE_PREFIXES)
-        for variation, varied in zip(Variation, (((variable, ""),), ((variable, " "),), twice), strict=True):
+        for variation, varied in zip(OF_ANY_VALUE, (((variable, ""),), ((variable, " "),), twice), strict=True):
             is_stand_in = variable.endswith(samples.CONNECTION_VARIABLES)
             lines = Line(usual, varied), Line(usual, () if is_stand_in else ((variable, value),))
             yield Case(name, variable, variation, *lines, is_global=variable in shared)
@@ -95,7 +101,7 @@ def _vary_flag(name: str, command: click.Command, option: click.Option) -> Itera
     def build(*words: str) -> Line:
         return Line((*name.split(), *others, *words, *_usual_arguments(name, command)))
 
-    for variation, words in zip(Variation, ([f"{flag}="], [f"{flag}= "], [word, word]), strict=True):
+    for variation, words in zip(OF_ANY_VALUE, ([f"{flag}="], [f"{flag}= "], [word, word]), strict=True):
         yield Case(name, flag, variation, build(*words), build(word), is_global=option in GLOBAL_OPTIONS)
 
 
@@ -105,9 +111,28 @@ def _vary_arguments(name: str, command: click.Command) -> Iterator[Case]:
     declared = [parameter for parameter in command.params if isinstance(parameter, click.Argument)]
     for index in range(max(len(usual), len(declared))):
         values = [*usual, *(_sample(name, argument) for argument in declared[len(usual) : index + 1])]
-        for variation, words in zip(Variation, ([""], [" "], [values[index]] * 2), strict=True):
+        for variation, words in zip(OF_ANY_VALUE, ([""], [" "], [values[index]] * 2), strict=True):
             varied = Line((*start, *values[:index], *words, *values[index + 1 :]))
             yield Case(name, f"argument {index + 1}", variation, varied, Line((*start, *values)), is_global=False)
+
+
+def _vary_slashes(name: str, command: click.Command) -> Iterator[Case]:
+    """Yield what `parent/$CHILD` and `$PARENT/$CHILD` become with empty variables, as a namespace and as a mount."""
+    usual = build_usual_line(name, command).words
+
+    def build(subject: str, value: str) -> Line:
+        if subject == "-namespace":
+            return Line((*name.split(), f"{subject}={value}", *usual[len(name.split()) :]))
+        if subject == "-mount":
+            words = samples.RECURSIVE_LINES[name].format(mount="kv2/" if value == "/" else "").split()
+            return Line((*name.split(), f"{subject}={value}", *words))
+        return Line(usual, ((subject, value),))
+
+    parents = {"-namespace": "child", "HOLDFAST_NAMESPACE": "child", "VAULT_NAMESPACE": "child"}
+    for subject, parent in (parents | ({"-mount": "kv2"} if name in samples.RECURSIVE_LINES else {})).items():
+        for variation, value in ((Variation.FINAL_SLASH, f"{parent}/"), (Variation.ONLY_SLASH, "/")):
+            lines = build(subject, value), build(subject, f"{parent}/inner")
+            yield Case(name, subject, variation, *lines, is_global=subject in parents)
 
 
 def _usual_flags(name: str, command: click.Command) -> list[str]:

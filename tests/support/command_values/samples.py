@@ -96,6 +96,17 @@ LINES = {
 }
 """The usual flags and arguments of a command. Required flags, and -yes, are added."""
 
+RECURSIVE_LINES = {
+    "kv copy": "-recursive {mount}app {mount}copy",
+    "kv delete": "-recursive {mount}app",
+    "kv destroy": "-recursive -permanent {mount}app",
+    "kv import": "{mount}new folder.json",
+    "kv move": "-recursive {mount}app {mount}moved",
+    "kv restore": "-recursive -at=$EARLIER {mount}app",
+    "kv undelete": "-recursive -since=1h {mount}app",
+}
+"""The recursive commands that take -mount. `{mount}` is the start of a path if that flag names no mount."""
+
 COMPANIONS = {"kv undelete -since": "-recursive", "lease revoke -force": "-prefix", "lease revoke -local": "-prefix"}
 """The flags that another one needs."""
 

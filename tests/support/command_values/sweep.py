@@ -11,12 +11,14 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from support.command_values import cases, site
-from support.command_values.cases import Case, Variation
+from support.command_values.cases import Case
 from support.command_values.runs import Runner
 from support.vault.vault_snapshots import Api
 
 _REVOCATIONS = ("lease revoke", "token revoke", "migrate revoke-leases", "operator seal")
 _REVOCATIONS += ("operator raft join-token revoke", "operator replication revoke-secondary")
+_LOGINS = ("auth", "login", "token renew")
+"""They only warn, because a revocation may need their token."""
 _CLEARED_GRANTS = ("azure-vault apply -managed-identity-role",)
 """An empty value removes what the flag grants, with other requests than those that grant it."""
 _REJECTED_BY_NODE = ("notification write -path", "notification write -type")
@@ -50,7 +52,9 @@ def _is_exempt(case: Case) -> bool:
     """Return whether the changes of a case may differ. A migration is not stopped for its context or its source."""
     if case.command.startswith("migrate ") and case.subject.endswith(("_CONTEXT", "VAULT_NAMESPACE")):
         return True
-    return case.command in _REVOCATIONS or f"{case.command} {case.subject}" in _CLEARED_GRANTS + _REJECTED_BY_NODE
+    if case.command in _REVOCATIONS + _LOGINS:
+        return True
+    return f"{case.command} {case.subject}" in _CLEARED_GRANTS + _REJECTED_BY_NODE
 
 
 def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], counts: Counter[str]) -> Iterator[str]:
@@ -71,7 +75,7 @@ def _run_without_strictness(
     api: Api, runner: Runner, name: str, selected: Sequence[Case], counts: Counter[str]
 ) -> Iterator[str]:
     variables = {}
-    if not name.startswith(_NODE_COMMANDS) and len(selected) > len(Variation):
+    if not name.startswith(_NODE_COMMANDS) and len(selected) > len(cases.OF_ANY_VALUE):
         runner.writable = variables["HOLDFAST_NAMESPACE"] = name.replace(" ", "-") + "-runs"
         api.write(f"sys/namespaces/{runner.writable}")
         runner.variables = {**runner.variables, **site.create_objects(api, runner.writable)}

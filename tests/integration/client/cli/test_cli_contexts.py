@@ -40,6 +40,13 @@ def test_context_serves_a_session_from_login_to_revocation(running: Running, tmp
     assert "VALUE=1" in variables.splitlines()
     assert "HOLDFAST_RUN_CONTEXT=prod" in variables.splitlines()
     assert token not in variables
+    holdfast("namespace", "create", "of-run")
+    holdfast("secrets", "enable", "-namespace=of-run", "-path=secret", "kv-v2")
+    holdfast("kv", "put", "-namespace=of-run", "secret/contexts", "value=2")
+    program = [sys.executable, "-m", "holdfast.client.cli.main", "kv", "get", "-field=value", "secret/contexts"]
+    assert (
+        holdfast("run", "-context=prod", "-namespace=of-run", "-secret=secret/contexts", "--", *program).stdout == "2"
+    )
     template = {"contents": "text", "destination": str(tmp_path / "out"), "command": "echo $HOLDFAST_CONTEXT"}
     (tmp_path / "agent.json").write_text(json.dumps({"template": [template]}))
     agent = ["agent", "-context=prod", f"-config={tmp_path / 'agent.json'}", "-exit-after-auth"]

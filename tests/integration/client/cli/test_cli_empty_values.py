@@ -1,4 +1,4 @@
-"""Each flag, argument and variable of each command, with an empty, a blank and a repeated value."""
+"""Each flag, argument and variable of each command, with an empty, a blank and a repeated value, and stray slashes."""
 
 import os
 import subprocess
@@ -12,6 +12,7 @@ pytestmark = pytest.mark.requires("namespaces", "unshare", "ip")
 
 _ALWAYS = (
     r"holdfast (token create|kv destroy) .*-(role|ttl|wrap-ttl|namespace|ca-cert)=( |$)|^HOLDFAST_\w+= holdfast kv put"
+    r"|holdfast kv destroy .*-(namespace|mount)=\w*/ |^HOLDFAST_NAMESPACE=\w*/ holdfast kv destroy"
 )
 
 

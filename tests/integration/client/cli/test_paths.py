@@ -93,6 +93,13 @@ def test_revocation_rejects_an_empty_path_and_an_inner_empty_segment(cluster: Cl
     assert cluster.client.logical.write("auth/token/lookup", {"token": token}).data
 
 
+def test_lock_and_unlock_name_their_target(cluster: Cluster) -> None:
+    assert cluster.run("namespace create {}", "M-team").code == 0
+    for line in ("namespace lock {}", "namespace unlock {}"):
+        result = cluster.run(line, "M-team")
+        assert (result.code, "Target: " in result.err) == (0, True), result
+
+
 @pytest.mark.parametrize("line", REVOCATIONS)
 def test_final_slashes_never_stop_a_revocation(cluster: Cluster, line: str) -> None:
     cluster.set_strict(enabled=True)
@@ -115,7 +122,11 @@ def test_recursive_command_rejects_an_empty_path_and_an_empty_segment(cluster: C
 @pytest.mark.parametrize("line", RECURSIVE)
 def test_strict_requests_stops_a_recursive_command_with_a_slash_at_either_end(cluster: Cluster, line: str) -> None:
     cluster.set_strict(enabled=True)
-    with_mount = ["-mount=M /app", "-mount=M /"] if line in RECURSIVE_KV else []
+    with_mount = (
+        ["-mount=M /app", "-mount=M /", "-mount=M/ app", "-mount=/M app", "-mount=/ M/app"]
+        if line in RECURSIVE_KV
+        else []
+    )
     for path in ["M/", "M/app/", "/M", *with_mount]:
         result = cluster.run(line, path)
         assert (result.code, WARNING in result.err, "strict_requests" in result.err) == (1, True, True), (path, result)
@@ -127,7 +138,9 @@ def test_strict_requests_stops_a_recursive_command_with_a_slash_at_either_end(cl
     [
         ("kv destroy -recursive -permanent {}", "M/"),
         ("kv delete -recursive {}", "-mount=M /app"),
+        ("kv delete -recursive {}", "-mount=M/ app"),
         ("kv delete {}", "-mount=M /app/db"),
+        ("kv delete {}", "-mount=/ M/app/db"),
         ("kv move {} {other}", "M/"),
         ("secrets disable {}", "M/"),
     ],

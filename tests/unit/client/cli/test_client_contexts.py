@@ -9,7 +9,7 @@ import re
 import shlex
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -372,11 +372,14 @@ DOUBTFUL_TARGETS = [
     ("", {"HOLDFAST_CONTEXT": "prod", "VAULT_ADDR": FOREIGN}, "VAULT_ADDR names another cluster"),
     ("-context=prod", {"HOLDFAST_ADDR": "unix:///other"}, "HOLDFAST_ADDR names another cluster"),
     ("-context=prod", {"HOLDFAST_NAMESPACE": "team"}, "HOLDFAST_NAMESPACE names another namespace"),
+    ("-context=prod", {"HOLDFAST_CONTEXT": "a"}, "HOLDFAST_CONTEXT names another cluster"),
+    ("-context=prod", {"HOLDFAST_CONTEXT": "missing"}, "HOLDFAST_CONTEXT names another cluster"),
     ("", {"HOLDFAST_CONTEXT": ""}, "HOLDFAST_CONTEXT is empty"),
     ("", {"HOLDFAST_ADDR": " "}, "HOLDFAST_ADDR is empty"),
 ]
 
 
+@pytest.mark.usefixtures("store")
 @pytest.mark.parametrize(("flag", "environment", "problem"), DOUBTFUL_TARGETS)
 def test_doubtful_target_is_named_in_a_warning(
     prod: Shell, monkeypatch: pytest.MonkeyPatch, flag: str, environment: dict[str, str], problem: str
@@ -387,7 +390,7 @@ def test_doubtful_target_is_named_in_a_warning(
     assert re.match(f"Warning: {problem}.* the context prod, root namespace", outcome.err)
 
 
-@pytest.mark.usefixtures("strict")
+@pytest.mark.usefixtures("strict", "store")
 @pytest.mark.parametrize(("flag", "environment", "problem"), DOUBTFUL_TARGETS)
 def test_doubtful_target_stops_only_a_change_under_strict_requests(
     prod: Shell, flag: str, environment: dict[str, str], problem: str
@@ -398,6 +401,95 @@ def test_doubtful_target_stops_only_a_change_under_strict_requests(
     assert prod(f"kv get {flag} -field=x secret/a", **environment)[:2] == (0, "1")
     for line in ("migrate deactivate", "write sys/leases/revoke-prefix/a b=c", "lease revoke a/b", "operator seal"):
         assert "strict_requests" not in prod(f"{line} {flag}", **environment).err
+    for line in (f"login {flag} {TOKEN}", f"token renew {flag}"):
+        warned = prod(line, **environment).err
+        assert (problem in warned, "strict_requests" in warned) == (True, False)
+    for path in ("kv/metadata/revoke", "kv/metadata/sys/seal"):
+        assert "strict_requests" in prod(f"delete {flag} {path}", **environment).err
+
+
+@pytest.mark.usefixtures("strict")
+def test_ignored_context_of_the_same_cluster_is_doubtful_only_for_its_namespace(prod: Shell, node: FakeNode) -> None:
+    prod(f"context set twin -address={node.address}")
+    assert prod("kv put -context=prod secret/a x=1", HOLDFAST_CONTEXT="twin")[::2] == (0, "")
+    prod(f"context set twin -address={node.address} -namespace=team")
+    assert "names another namespace" in prod("kv put -context=prod secret/a x=1", HOLDFAST_CONTEXT="twin").err
+
+
+@pytest.mark.usefixtures("strict")
+@pytest.mark.parametrize("namespace", ["team/", "/team", "/", "team//web", "team/ "])
+@pytest.mark.parametrize("source", ["-namespace", "HOLDFAST_NAMESPACE", "VAULT_NAMESPACE"])
+def test_namespace_with_a_stray_slash_stops_only_a_change(
+    shell: Shell, node: FakeNode, source: str, namespace: str
+) -> None:
+    variables = {"HOLDFAST_ADDR": node.address, "HOLDFAST_CACERT": str(node.ca_file), "HOLDFAST_TOKEN": TOKEN}
+    flag = f"-namespace='{namespace}'" if source == "-namespace" else ""
+    variables |= {} if flag else {source: namespace}
+
+    def judge(line: str, typed: str = "") -> tuple[bool, bool]:
+        err = shell(f"{line} {flag}", typed=typed, **variables).err
+        return "stray slash" in err, "Nothing was done" in err
+
+    assert judge("kv put secret/a x=1") == (True, True)
+    assert judge("kv put secret/a x=1", typed="yes\n") == (True, False)
+    assert judge("lease revoke a/b") == (True, False)
+    assert judge("kv get secret/a") == (False, False)
+    assert judge(f"context set new -address={node.address}") == (bool(flag), False)
+
+
+@pytest.fixture
+def passed_on(prod: Shell, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[dict[str, str], str]]:
+    """Runs `holdfast run` with flags and variables, and returns its program's environment and its warnings."""
+    monkeypatch.setattr("holdfast.client.cli.commands.run._read", lambda *_: {})  # the fake node has no namespaces
+
+    def start(flags: str, **variables: str) -> tuple[dict[str, str], str]:
+        replace_process = mock.Mock(side_effect=FileNotFoundError)
+        monkeypatch.setattr("holdfast.client.system.programs.replace_process", replace_process)
+        err = prod(f"run {flags} -secret=secret/a -- program", **variables).err
+        return replace_process.call_args.args[1], err
+
+    return start
+
+
+@pytest.mark.usefixtures("store")
+@pytest.mark.parametrize(("flag", "variables"), [("-context=prod", {}), ("", {}), ("", {"HOLDFAST_CONTEXT": "prod"})])
+def test_run_passes_its_namespace_with_its_context(
+    passed_on: Callable, tmp_path: Path, flag: str, variables: dict[str, str]
+) -> None:
+    inherited, _ = passed_on(f"{flag} -namespace=team", **variables)
+
+    def choose(flags: dict[str, str], **more: str) -> str:
+        return configure("kv get", tmp_path, flags, inherited | more).namespace
+
+    assert [choose({}), choose({"namespace": "own"})] == ["team", "own"]
+    assert [choose({"context": "prod"}), choose({}, HOLDFAST_CONTEXT="a")] == ["", "team-a"]
+    assert choose({}, HOLDFAST_CONTEXT="", VAULT_ADDR=FOREIGN) == ""
+    assert App(environment=inherited, home=tmp_path).target_flags() == " -context=prod -namespace=team"
+    for inner_flag, namespace in (("", "team"), ("-context=prod", "")):
+        assert configure("kv get", tmp_path, {}, passed_on(inner_flag, **inherited)[0]).namespace == namespace
+
+
+@pytest.mark.usefixtures("strict")
+@pytest.mark.parametrize(
+    ("flags", "variables", "code"),
+    [
+        ("-namespace=team/", {}, 1),
+        ("-namespace=", {}, 1),
+        ("", {"HOLDFAST_CONTEXT": ""}, 1),
+        ("-context=prod", {"HOLDFAST_CONTEXT": "", "VAULT_ADDR": ""}, 0),
+    ],
+)
+def test_program_of_run_is_stopped_only_if_the_target_of_run_was_doubtful(
+    prod: Shell, passed_on: Callable, flags: str, variables: dict[str, str], code: int
+) -> None:
+    outcome = prod("kv put secret/a x=2", **passed_on(flags, **variables)[0])
+    assert (outcome.code, "strict_requests" in outcome.err) == (code, bool(code))
+
+
+@pytest.mark.parametrize("name", ["HOLDFAST_ADDR", "VAULT_ADDR", "BAO_ADDR", "HOLDFAST_CONTEXT"])
+def test_run_names_the_variable_that_its_program_follows(passed_on: Callable, name: str) -> None:
+    assert f"{name} is set, so the program's own" in passed_on("-context=prod", **{name: FOREIGN})[1]
+    assert "program's own" not in passed_on("", HOLDFAST_CONTEXT="prod", VAULT_ADDR=FOREIGN)[1]
 
 
 @pytest.mark.usefixtures("strict")
