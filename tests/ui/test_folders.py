@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from playwright.sync_api import Locator, expect
+from playwright.sync_api import Locator, Route, expect
 from support.clients.browser import Api, Ui
 from support.node.kv import rule
 
@@ -230,6 +230,41 @@ def test_secret_that_changes_after_the_preview_is_kept(ui: Ui, api: Api, verb: s
     expect(row(ui, "deep/recreated")).to_contain_text("changed since the preview")
     assert get(api, f"{verb}/written") == get(api, f"{verb}/deep/recreated") == {"key": "theirs"}
     assert not get(api, f"{verb}/same")
+
+
+@pytest.mark.parametrize("may_ask", [True, False])
+@pytest.mark.parametrize("has_data", [True, False])
+def test_deletion_uses_either_route_and_keeps_a_protected_secret(
+    ui: Ui, api: Api, has_data: bool, may_ask: bool
+) -> None:
+    folder = f"routes-{has_data}-{may_ask}".lower()
+    for name in ("keep", "old"):
+        put(api, f"{folder}/{name}", key="previewed")
+    policy = rule("whole/metadata/*", '"read", "list"') + rule("whole/delete/*", '"update"')
+    if has_data:
+        policy += rule("whole/data/*", '"delete"') + rule(f"whole/data/{folder}/keep", '"deny"')
+    if not may_ask:
+        policy += rule("sys/capabilities-self", '"deny"')
+    ui.open(f"/secrets/whole/{folder}/?view=delete", token=api.create_token(folder, policy))
+    ui.click("Preview")
+    ui.click("Delete 1 secret" if has_data and may_ask else "Delete 2 secrets")
+    expect(ui.page.get_by_role("heading", name="Result", exact=True)).to_be_visible()
+    assert not get(api, f"{folder}/old")
+    assert bool(get(api, f"{folder}/keep")) == has_data
+
+
+def test_deletion_keeps_a_version_written_just_before_its_request(ui: Ui, api: Api) -> None:
+    def write_first(route: Route) -> None:
+        put(api, "late/db", key="theirs")
+        route.continue_()
+
+    put(api, "late/db", key="previewed")
+    page = ui.open("/secrets/whole/late/?view=delete")
+    page.route(re.compile("/v1/whole/(data|delete)/late/db"), write_first)
+    ui.click("Preview")
+    ui.click("Delete 1 secret")
+    ui.expect_text("1 deleted")
+    assert get(api, "late/db") == {"key": "theirs"}
 
 
 @pytest.mark.exhaustive

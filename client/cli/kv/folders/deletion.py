@@ -12,6 +12,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.input.times import parse_time
 from holdfast.client.cli.kv.folders.folder import Folder, open_folder, process
 from holdfast.client.cli.kv.folders.report import CHANGED, Report, Result, Status, attempting, showing_if_unfinished
+from holdfast.client.cli.kv.folders.soft_deletion import SoftDeletion
 from holdfast.client.cli.kv.pages import count_secrets
 from holdfast.client.cli.output.formats import timestamp
 from holdfast.client.local_errors import LocalError
@@ -36,20 +37,21 @@ class _Action:
     show: Callable[[Report], None]
     """Prints the outcome, also of an unfinished command."""
     is_permanent: bool = False
+    find_protected: Callable[[list[str]], set[str]] | None = None
+    """Picks the names of the secrets that a rule on data/ protects."""
 
 
 def delete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> None:
     """Soft-delete the current version of each secret or, on version 1, delete each secret permanently."""
     with open_folder(app, mount, path) as folder:
         first_times: list[datetime] = []
+        deletion = SoftDeletion(folder)
 
-        def soft_delete(name: str, _versions: list[int]) -> None:
+        def soft_delete(name: str, versions: list[int]) -> None:
             may_be_first = not first_times
-            location = folder.locate(name)
-            # A request to delete/ could name the version, but would bypass the rules on data/ that protect a secret.
-            folder.client.kv.delete(location.name, mount=location.mount)
+            deletion.delete(name, versions)
             if may_be_first:  # ask now, because the command may end in an outage
-                first_times.extend(_read_deletion_times(folder, name))
+                first_times.extend(_read_deletion_times(folder, name, versions))
 
         def delete(name: str, _versions: list[int]) -> None:
             folder.client.logical.delete(folder.locate(name).path)
@@ -62,7 +64,15 @@ def delete_folder(app: App, mount: str, path: str, flags: Mapping[str, Any]) -> 
                 app.print_message(f"To undo this, run `{undo}` on the same folder.")
 
         if folder.location.versioned:
-            action = _Action("delete", "Deleted", "already deleted", _select_readable, soft_delete, show)
+            action = _Action(
+                "delete",
+                "Deleted",
+                "already deleted",
+                _select_readable,
+                soft_delete,
+                show,
+                find_protected=deletion.find_protected,
+            )
         else:
             action = _Action("delete", "Permanently deleted", "", None, delete, show, is_permanent=True)
         _run(app, folder, action, flags)
@@ -138,6 +148,8 @@ def _select_stored(details: _Details) -> list[_Details]:
 
 def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) -> None:
     """Preview an action and, unless only that was requested, have it confirmed and apply it. Show the outcome."""
+    names, failures = folder.walk(app)
+    protected = action.find_protected(names) if action.find_protected else set()
 
     def plan(name: str) -> tuple[str, str, Result]:
         """Return the name, the ID, which a recreated secret does not keep, and the planned result."""
@@ -145,6 +157,9 @@ def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) ->
             if action.select is not None:
                 details = folder.read_details(name)
                 _describe_versions(result, action.select(details))
+                if name in protected and result.status is Status.PLANNED:
+                    path = folder.locate(name).api_path("data")
+                    result.fail(f"permission denied: the token's policies withhold delete on {path}")
                 return name, details["id"], result
         return name, "", result
 
@@ -157,7 +172,6 @@ def _run(app: App, folder: Folder, action: _Action, flags: Mapping[str, Any]) ->
             action.apply(name, result.facts.get("versions", []))
             result.status = Status.DONE
 
-    names, failures = folder.walk(app)
     plans = list(process(plan, names, "Checked", len(names)))
     report = Report(app, action.verb, action.past, action.skipped, failures + [result for _, _, result in plans])
     changes = [planned for planned in plans if planned[2].status is Status.PLANNED]
@@ -183,9 +197,10 @@ def _describe_versions(result: Result, versions: list[_Details]) -> None:
         result.description += f", deleted at {versions[0]['deletion_time']}"
 
 
-def _read_deletion_times(folder: Folder, name: str) -> list[datetime]:
-    """Return when the current version was deleted, by the cluster's clock. The list is empty if that is unknown."""
+def _read_deletion_times(folder: Folder, name: str, previewed: list[int]) -> list[datetime]:
+    """Return when the previewed version or a later one was deleted, by the cluster's clock; nothing if unknown."""
     with contextlib.suppress(HoldfastError):
-        deleted = [version for version in _select_current(folder.read_details(name)) if not version["has_value"]]
+        versions = folder.read_details(name)["versions"]
+        deleted = [version for version in versions if version["version"] >= previewed[0] and not version["has_value"]]
         return [datetime.fromisoformat(when) for version in deleted if (when := version["deletion_time"])]
     return []

@@ -428,8 +428,8 @@ from holdfast.client.cli.main import main
 
 delete = Kv.delete
 
-def delete_and_terminate(self, path, **flags):
-    delete(self, path, **flags)
+def delete_and_terminate(self, path, *versions, **flags):
+    delete(self, path, *versions, **flags)
     if path == "app/top":
         os.kill(os.getpid(), signal.SIGTERM)
 
@@ -493,14 +493,53 @@ def test_delete_names_denied_secrets(kv: Mount) -> None:
     assert kv.dump().keys() == {"top"}
 
 
+MAY_ASK = 'path "sys/capabilities-self" { capabilities = ["update"] }'
+with_and_without_capabilities = pytest.mark.parametrize("extra", [MAY_ASK, ""], ids=["may_ask", "may_not_ask"])
+
+
+@with_and_without_capabilities
 @pytest.mark.parametrize("delete", ["deny", "update"])
 @pytest.mark.parametrize("data", ["deny", "read", "delete"])
-def test_recursive_deletion_takes_what_the_single_command_takes(kv: Mount, data: str, delete: str) -> None:
-    token = kv.token({"metadata/*": "read list", "data/*": data, "delete/*": delete})
-    code = 0 if data == "delete" else 2
-    kv("delete M/app/top", code, **token)
+def test_recursive_deletion_needs_either_route(kv: Mount, data: str, delete: str, extra: str) -> None:
+    token = kv.token({"metadata/*": "read list", "data/*": data, "delete/*": delete}, extra)
+    code = 0 if data == "delete" or delete == "update" else 2
     kv("delete -recursive M/app", code, **token)
     assert kv.dump() == (SECRETS if code else {})
+
+
+@with_and_without_capabilities
+@pytest.mark.parametrize(
+    ("path", "capability", "kept"),
+    [("app/top", "deny", {"top"}), ("app/shop/*", "read", {"shop/db"}), ("app/*", "deny", set(SECRETS))],
+)
+def test_narrower_rule_on_data_protects_a_secret(
+    kv: Mount, path: str, capability: str, kept: set[str], extra: str
+) -> None:
+    token = kv.token({"*": "read list update delete", f"data/{path}": capability}, extra)
+    preview = kv("delete -recursive -preview M/app", 2 if extra else 0, **token)
+    assert set(re.findall(r"M/app/(\S+)  FAILED", preview)) == (kept if extra else set())
+    for _ in range(2):  # the second run finds only protected secrets
+        kv("delete -recursive M/app", 2, **token)
+        assert kv.dump().keys() == kept
+    assert "permission-check" not in kv("list M/app") + kv("list M/")
+
+
+@pytest.mark.parametrize(("data", "extra"), [("delete", MAY_ASK), ("read", MAY_ASK), ("read", "")])
+def test_deletion_keeps_a_version_written_just_before_its_request(
+    kv: Mount, monkeypatch: pytest.MonkeyPatch, data: str, extra: str
+) -> None:
+    token = kv.token({"metadata/*": "read list", "data/*": data, "delete/*": "update"}, extra)
+    delete = Kv.delete
+
+    def write_and_delete(self: Kv, path: str, *versions: Any, **flags: Any) -> None:
+        kv.client.kv.put(path, {"a": "theirs"}, mount=kv.name)
+        delete(self, path, *versions, **flags)
+
+    monkeypatch.setattr(Kv, "delete", write_and_delete)
+    output = kv("delete -recursive M/app", **token)
+    assert "M/app/top  delete version 1" in output
+    assert "-since=" in output
+    assert kv.dump() == {name: {"a": "theirs"} for name in SECRETS}
 
 
 @pytest.mark.parametrize("verb", ["delete", "destroy"])

@@ -2,6 +2,7 @@ import { ApiError, api } from "../../../api/client";
 import { formatCount, formatTime } from "../../../lib/format";
 import { apiPath, type Item, nameOf, parentOf, readMetadata, readSummaries, type Summary } from "../kv";
 import { below, type Job, type Outcome } from "./job";
+import { SoftDeletion } from "./softDeletion";
 
 const VERSIONS_PER_REQUEST = 1000;
 
@@ -33,20 +34,31 @@ async function planByState(
 }
 
 /** Plan to delete each current version or, on a mount without versions, each secret. */
-export function planDelete(job: Job, folder: Item): Promise<Outcome[]> {
-  return planByState(job, folder, (name, state) => {
+export async function planDelete(job: Job, folder: Item): Promise<Outcome[]> {
+  const deletion = new SoftDeletion();
+  const outcomes = await planByState(job, folder, (name, state) => {
     if (state && !state.current?.has_value) return { name, status: "skipped", note: "It has no value to delete." };
     if (!state && folder.mount.versioned) {
       return { name, status: "denied", failed: true, note: "You cannot read its metadata." };
     }
     const secret = below(folder, name);
     const change = async (job: Job) => {
-      if (state) await requireState(job, secret, state);
-      // A request to delete/ could name the version, but would bypass the rules on data/ that protect a secret.
-      await api.delete(apiPath(secret, "data"), { signal: job.signal });
+      if (state?.current) {
+        await requireState(job, secret, state);
+        await deletion.delete(job, secret, state.current.version);
+      } else await api.delete(apiPath(secret, "data"), { signal: job.signal });
       return "deleted";
     };
     return { name, status: "delete", change };
+  });
+  if (!folder.mount.versioned) return outcomes;
+  const secrets = outcomes.filter(({ change }) => change).map(({ name }) => below(folder, name));
+  await deletion.readCapabilities(job, secrets);
+  return outcomes.map((outcome) => {
+    const secret = below(folder, outcome.name);
+    if (!outcome.change || !deletion.isProtected(secret)) return outcome;
+    const note = `Your policies withhold delete on ${apiPath(secret, "data")}.`;
+    return { name: outcome.name, status: "denied", failed: true, note };
   });
 }
 
