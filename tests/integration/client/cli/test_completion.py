@@ -68,6 +68,7 @@ def bash(environment: dict[str, str]) -> Iterator[Bash]:
 def test_tab_completion_queries_cluster(running: Running, tmp_path: Path) -> None:
     with running.client() as client:
         client.kv.put("myapp/db", {"a": "1"})
+        client.logical.write("sys/namespaces/completed")
         client.kv.put("our team/it's $5", {"a": "found"})
         client.logical.write("sys/policies/acl/web-app", {"policy": 'path "x" { capabilities = ["read"] }'})
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("HOLDFAST", "VAULT"))}
@@ -87,6 +88,7 @@ def test_tab_completion_queries_cluster(running: Running, tmp_path: Path) -> Non
         shell.completes("holdfast kv ge", "holdfast kv get ")
         shell.completes("holdfast kv get secret/mya", "secret/myapp/")
         shell.completes("holdfast kv get -mount=sec", "-mount=secret ")
+        shell.completes("holdfast kv get -namespace=comp", "-namespace=completed ")
         shell.completes("holdfast policy read web", "web-app ")
         shell.completes("holdfast operator raft remove-peer no", "node-")
         shell.completes("holdfast operator raft remove-peer node-2", "node-2 ")
