@@ -454,7 +454,8 @@ class MountsEngine:
                 field="config",
             )
         settings = ctx.data
-        if ctx.like_vault and not settings["force_no_cache"]:  # Vault ignores it here, and its clients send false
+        has_others = any(value not in (None, "") for name, value in settings.items() if name != "force_no_cache")
+        if ctx.like_vault and has_others and not settings["force_no_cache"]:  # Vault's clients always send false
             settings = {**settings, "force_no_cache": None}
         changes: dict[str, Any] = {
             "config": mount_tuning.apply_tuning(mount.config, settings, mount.kind, ctx.longest_ttl_s)

@@ -398,7 +398,7 @@ RESPONSES: Sequence[Change] = (
     Change(
         "force_no_cache",
         "Tuning a mount with `force_no_cache=false` resets the setting.",
-        "It keeps the setting, because Vault's clients send that value with any other change.",
+        "With any other change, it keeps the setting, because Vault's clients always send that value.",
         VAULT_ONLY,
     ),
     Change(

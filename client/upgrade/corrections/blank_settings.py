@@ -31,8 +31,9 @@ CORRECTIONS = (
     Correction(
         feature="PKI and SSH",
         area="blank PKI settings",
-        change="An empty `eab_policy` is rejected, and so are `cn_validations` and a CA's URLs, such as"
-        " `crl_distribution_points`, with only blank entries. They used to admit ACME accounts without a binding, allow"
+        change="An empty `eab_policy` cannot replace `always-required`. `cn_validations` and a CA's URLs, such as"
+        " `crl_distribution_points`, are rejected if they have only blank entries."
+        " They used to admit ACME accounts without a binding, allow"
         " both types of common name, and remove the URLs from certificates",
         action='Set the variable. To clear a list, send `[]` or `""`',
         reason="safety",

@@ -179,12 +179,12 @@ async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # no
 
 async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     """Validate and update the ACME configuration."""
-    if ctx.data["eab_policy"] == "":
+    before = await store.config(view)
+    if ctx.data["eab_policy"] == "" and before.eab_policy == "always-required":  # "" requires it only of new accounts
         raise InvalidArgument(
             f"eab_policy is empty: send one of {', '.join(_POLICIES)}, or omit it to keep the policy",
             field="eab_policy",
         )
-    before = await store.config(view)
     changed = msgspec.structs.replace(before, **{name: value for name, value in ctx.data.items() if value is not None})
     for name in ("allowed_roles", "allowed_issuers"):
         if not getattr(changed, name):

@@ -142,3 +142,5 @@ async def test_tuning_with_a_clients_default_keeps_force_no_cache(applies: bool)
     await node.ask("update", "sys/mounts/apps", {"type": "kv", "config": {"force_no_cache": True}})
     await node.ask("update", "sys/mounts/apps/tune", {"default_lease_ttl": "1h", "force_no_cache": False})
     assert (await node.ask("read", "sys/mounts/apps/tune"))["force_no_cache"] is applies
+    await node.ask("update", "sys/mounts/apps/tune", {"force_no_cache": False})
+    assert (await node.ask("read", "sys/mounts/apps/tune"))["force_no_cache"] is False
