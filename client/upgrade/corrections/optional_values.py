@@ -53,8 +53,8 @@ CORRECTIONS = (
     Correction(
         area="tuning and `force_no_cache`",
         change="In Vault mode, tuning a mount ignores `force_no_cache=false` beside another change, as Vault's"
-        " clients send it with every change."
-        " It used to reset the setting, which has no effect, so Terraform's next plan had a change",
+        " clients send it with every change. It used to reset the setting, which has no effect, so Terraform's next"
+        " plan had a change",
         action="",
         reason="Vault",
         wider_access="",

@@ -62,7 +62,9 @@ LEVEL_6_ACTIONS: dict[Parameter, dict[str, object]] = {
 }
 """The same for the parameters that 0.7.0 added."""
 
-CORRECTED: dict[Parameter, str] = {}
+CORRECTED: dict[Parameter, str] = {
+    Parameter("pki/config/acme", "eab_policy"): "an empty value no longer replaces always-required",
+}
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
