@@ -513,7 +513,7 @@ def test_overwritten_and_deleted_secret_returns(recipe: Recipe, root: Client) ->
     assert root.kv.get("shop/db").data == {"password": "good"}
     recipe.replacements["1h ago"] = recipe.shell.run("date -u +%Y-%m-%dT%H:%M:%S.%NZ").strip()
     root.kv.put("shop/db", {"password": "mistake"})
-    recipe.run("-preview", "restore -at")
+    recipe.run("-preview", "-recursive -at")
     assert root.kv.get("shop/db").data == {"password": "good"}
 
 
