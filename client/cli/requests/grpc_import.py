@@ -16,7 +16,7 @@ _DEFERRED = ("asyncio", "grpc.aio", "google.protobuf.internal.python_message")
 
 
 class _DeferredModule(ModuleType):
-    """Stands in for a module, and imports it when one of its attributes is used."""
+    """A placeholder for a module, which imports it when one of its attributes is used."""
 
     def __getattr__(self, name: str) -> Any:
         self.withdraw()
