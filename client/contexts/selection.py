@@ -123,7 +123,7 @@ def find_contradictions(
         else:
             addresses[CONTEXT_VARIABLE] = ",".join(other.addresses)
             namespaces[CONTEXT_VARIABLE] = str(other.settings.get("namespace", ""))
-    found = {}
+    found: dict[str, str] = {}
     if "namespace" not in flags:
         found |= {name: "namespace" for name, value in namespaces.items() if not _is_namespace(namespace, value)}
     if "addresses" not in flags:
