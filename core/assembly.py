@@ -52,7 +52,7 @@ from holdfast.core.policy.validation import validation_mounts
 from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.restore.engine import RepairEngine
+from holdfast.core.recovery.restore.engine import RepairEngine
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.strict_requests.engine import strict_requests_mount
 from holdfast.core.tokens.batch import BatchTokens

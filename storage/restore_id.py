@@ -1,7 +1,8 @@
-"""The ID of the last restore, which tells restored password rotations from later ones (`core/restore/DESIGN.md`).
+"""The ID of the last restore, which tells restored password rotations from later ones.
 
 It is the restore's revision, followed by a digest, because two new clusters often restore at the same revision.
 Only the revision reaches a secondary, so that alone is the ID of a promoted cluster.
+See `core/recovery/restore/DESIGN.md`.
 """
 
 from __future__ import annotations

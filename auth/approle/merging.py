@@ -1,4 +1,7 @@
-"""Destroys the secret IDs that a restore revived, and keeps the primary's after a failover (`core/merge/DESIGN.md`)."""
+"""Destroys the secret IDs that a restore revived, and keeps the primary's after a failover.
+
+See `core/recovery/merge/DESIGN.md`.
+"""
 
 from __future__ import annotations
 

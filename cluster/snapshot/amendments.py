@@ -1,4 +1,7 @@
-"""Changes that are restored together with a snapshot, because they describe external systems (`core/restore`)."""
+"""Changes that are restored together with a snapshot, because they describe external systems.
+
+See `core/recovery/restore`.
+"""
 
 from __future__ import annotations
 

@@ -19,9 +19,9 @@ from holdfast.core.plugin.bad_records import BadRecord, isolated
 from holdfast.core.plugin.helpers.candidate_index import COMPLETE
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.restore.records import PREFIX as RESTORE_PREFIX
-from holdfast.core.restore.records import Declarations
-from holdfast.core.restore.report import attention_checks, lease_subject
+from holdfast.core.recovery.restore.records import PREFIX as RESTORE_PREFIX
+from holdfast.core.recovery.restore.records import Declarations
+from holdfast.core.recovery.restore.report import attention_checks, lease_subject
 from holdfast.proto.errors import Fatal, Unavailable
 from holdfast.storage.transaction import Transaction
 

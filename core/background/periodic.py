@@ -43,8 +43,8 @@ from holdfast.core.plugin.names import BATCH
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, Attempt, PeriodicContext, deny_subrequest
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.policy.passwords import generate_password
+from holdfast.core.recovery.restore.rotation_holds import find_hold
 from holdfast.core.request import Operation
-from holdfast.core.restore.rotation_holds import find_hold
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import FairQueue, Tenant
 from holdfast.core.vault_mode.state import is_vault_mode

@@ -1,4 +1,4 @@
-"""Merges the entities and groups of a former primary (`core/merge/DESIGN.md`).
+"""Merges the entities and groups of a former primary (`core/recovery/merge/DESIGN.md`).
 
 The indexes are never copied. Their changes only show which aliases and memberships the other history changed.
 """

@@ -1,4 +1,7 @@
-"""Merges the network rules of a former primary one by one, although they share a record (`core/merge/DESIGN.md`)."""
+"""Merges the network rules of a former primary one by one, although they share a record.
+
+See `core/recovery/merge/DESIGN.md`.
+"""
 
 from __future__ import annotations
 

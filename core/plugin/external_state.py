@@ -1,6 +1,6 @@
 """Lets a plugin say which of its records describe an external system, so that a restore does not forget their changes.
 
-A plugin declares `external_state`. Its leases survive a restore without that. See `core/restore/DESIGN.md`.
+A plugin declares `external_state`. Its leases survive a restore without that. See `core/recovery/restore/DESIGN.md`.
 """
 
 from __future__ import annotations

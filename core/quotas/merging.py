@@ -1,4 +1,4 @@
-"""Merges the quotas of a former primary one by one, although they share a record (`core/merge/DESIGN.md`)."""
+"""Merges the quotas of a former primary one by one, although they share a record (`core/recovery/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 

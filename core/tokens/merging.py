@@ -1,4 +1,4 @@
-"""Revokes the tokens that a restore revived (`core/merge/DESIGN.md`)."""
+"""Revokes the tokens that a restore revived (`core/recovery/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 

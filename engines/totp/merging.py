@@ -1,4 +1,4 @@
-"""Merges the TOTP keys of two histories (`core/merge/DESIGN.md`)."""
+"""Merges the TOTP keys of two histories (`core/recovery/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 

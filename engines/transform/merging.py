@@ -1,4 +1,4 @@
-"""Merges the transformations of two histories, each with its key and its tokens (`core/merge/DESIGN.md`).
+"""Merges the transformations of two histories, each with its key and its tokens (`core/recovery/merge/DESIGN.md`).
 
 A transformation is disabled by emptying its `allowed_roles`. Decoding depends on its template and alphabet, so those
 are never overwritten either.

@@ -1,4 +1,4 @@
-"""Merges the transit keys of two histories (`core/merge/DESIGN.md`)."""
+"""Merges the transit keys of two histories (`core/recovery/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 

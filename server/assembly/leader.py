@@ -8,7 +8,7 @@ from functools import partial
 
 import holdfast
 from holdfast.core.background.suspension import SuspensionDetector
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.records import Declarations
 from holdfast.core.strict_requests.state import store_strict_requests
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.server.assembly.audit import AuditParts

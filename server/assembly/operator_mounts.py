@@ -8,7 +8,7 @@ from functools import partial
 import holdfast
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin.internal.contract import ActionContext
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.records import Declarations
 from holdfast.core.shares.limit import LimitState
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.server.assembly.audit import AuditParts

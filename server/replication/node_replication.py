@@ -29,7 +29,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.names import paced
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.records import Declarations
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.audit.auditing import Auditing
 from holdfast.server.config import NodeConfig, list_tls_files

@@ -1,4 +1,4 @@
-"""Runs the comparison of `core/restore` on a snapshot file and this node's state."""
+"""Runs the comparison of `core/recovery/restore` on a snapshot file and this node's state."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from datetime import datetime
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.snapshot.amendments import Amendments, Restoring
 from holdfast.core.plugin.names import paced
-from holdfast.core.restore.comparison import Comparison
-from holdfast.core.restore.lineage import Lineage, Position
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.comparison import Comparison
+from holdfast.core.recovery.restore.lineage import Lineage, Position
+from holdfast.core.recovery.restore.records import Declarations
 from holdfast.proto.errors import Unavailable
 from holdfast.server.snapshots.indexed_file import IndexedFile
 from holdfast.storage.barrier import Barrier

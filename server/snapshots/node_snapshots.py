@@ -19,7 +19,7 @@ from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.cluster.snapshot.save import SnapshotMaker
 from holdfast.cluster.snapshot.spool import Spool
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.records import Declarations
 from holdfast.server.config import (
     NodeConfig,
 )

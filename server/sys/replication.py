@@ -31,7 +31,8 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.internal.node_actions import OPERATION_TOKEN
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.records import Declarations
+from holdfast.core.recovery.unsent.service import UnsentChanges
 from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
@@ -47,7 +48,6 @@ from holdfast.server.replication.readiness import Readiness
 from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.server.replication.status import status_of
-from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.join import Attempts
 from holdfast.server.sys.safety_copies import SKIP

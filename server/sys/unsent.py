@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict
 
 from holdfast.cluster.replication.replication import Replication
-from holdfast.core.merge.planning import NEW_NAME
 from holdfast.core.plugin import Boolean, Field, Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.internal.contract import ActionContext, node_operation
+from holdfast.core.recovery.merge.planning import NEW_NAME
+from holdfast.core.recovery.unsent.service import LISTED_MAX, UnsentChanges
 from holdfast.proto.errors import InvalidArgument, Unavailable
-from holdfast.server.replication.unsent.service import LISTED_MAX, UnsentChanges
 
 _PATH: dict[str, Field] = {"path": Text("Select only the changes at or below this path.", default="")}
 _PAGE: dict[str, Field] = {

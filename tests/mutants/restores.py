@@ -3,8 +3,8 @@
 from mutants.edit import Edit
 from mutants.mutant import Mutant
 
-_COMPARISON = "core/restore/comparison.py"
-_TEST = "tests/unit/core/restore/test_restore_repair.py::test_"
+_COMPARISON = "core/recovery/restore/comparison.py"
+_TEST = "tests/unit/core/recovery/restore/test_restore_repair.py::test_"
 _LEDGER = "tests/simulation/test_ledger_simulation.py::test_seed_keeps_the_ledger"
 
 MUTANTS = (
@@ -12,21 +12,21 @@ MUTANTS = (
         "unsent_keys_are_copied",
         "a forced change overwrites a key version with which the new primary has encrypted",
         Edit(
-            "server/replication/unsent/catalog.py",
+            "core/recovery/unsent/catalog.py",
             "Catalog._rules",
             "list(hooks.merge_rules)",
             "[] if self._mount_type(name) == 'transit' else list(hooks.merge_rules)",
         ),
         (
-            "tests/unit/core/merge/test_merge_after_failover.py::test_rotation_between_two_batches_is_not_overwritten",
+            "tests/unit/core/recovery/merge/test_merge_after_failover.py::test_rotation_between_two_batches_is_not_overwritten",
             _LEDGER,
         ),
     ),
     Mutant(
         "replaced_state_counts_as_later",
         "after a return to the safety copy, the repair brings back deleted keys and disables current ones",
-        Edit("core/restore/lineage.py", "relate", "snapshot.branch == replaced.branch", "True"),
-        ("tests/unit/core/restore/test_second_restore.py::test_return_lists_no_deletion_backwards", _LEDGER),
+        Edit("core/recovery/restore/lineage.py", "relate", "snapshot.branch == replaced.branch", "True"),
+        ("tests/unit/core/recovery/restore/test_second_restore.py::test_return_lists_no_deletion_backwards", _LEDGER),
     ),
     Mutant(
         "repair_sets_the_newer_password",

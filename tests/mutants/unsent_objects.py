@@ -3,7 +3,7 @@
 from mutants.edit import Edit
 from mutants.mutant import Mutant
 
-_TEST = "tests/unit/core/merge/test_merge_objects.py::test_"
+_TEST = "tests/unit/core/recovery/merge/test_merge_objects.py::test_"
 
 MUTANTS = (
     Mutant(

@@ -1,4 +1,7 @@
-"""Merges two histories' MFA keys and settings (`core/merge/DESIGN.md`). Paths are relative to the identity store."""
+"""Merges two histories' MFA keys and settings. Paths are relative to the identity store.
+
+See `core/recovery/merge/DESIGN.md`.
+"""
 
 from __future__ import annotations
 

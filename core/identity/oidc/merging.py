@@ -1,4 +1,4 @@
-"""Merges the named keys of two histories (`core/merge/DESIGN.md`). Paths are relative to the identity store.
+"""Merges the named keys of two histories (`core/recovery/merge/DESIGN.md`). Paths are relative to the identity store.
 
 Key pairs have random IDs, so they never collide. Those of the other history are only published.
 """

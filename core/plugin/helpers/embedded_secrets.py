@@ -1,4 +1,7 @@
-"""A merge rule for ordinary records, such as roles, that contain a generated secret (`core/merge/DESIGN.md`)."""
+"""A merge rule for ordinary records, such as roles, that contain a generated secret.
+
+See `core/recovery/merge/DESIGN.md`.
+"""
 
 from __future__ import annotations
 

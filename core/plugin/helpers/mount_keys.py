@@ -1,4 +1,4 @@
-"""Merges a mount's wrapping or backup key (`core/merge/DESIGN.md`).
+"""Merges a mount's wrapping or backup key (`core/recovery/merge/DESIGN.md`).
 
 <path>                    the serving key
 <path>-adopted/<digest>   a key of another history, which only decrypts

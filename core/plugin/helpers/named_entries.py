@@ -1,4 +1,4 @@
-"""Merges objects that share one record and have no creation time, one by one (`core/merge/DESIGN.md`)."""
+"""Merges objects that share one record and have no creation time, one by one (`core/recovery/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 

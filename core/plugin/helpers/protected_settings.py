@@ -1,4 +1,4 @@
-"""Merges the settings of a mount, some of which cannot be undone (`core/merge/DESIGN.md`)."""
+"""Merges the settings of a mount, some of which cannot be undone (`core/recovery/merge/DESIGN.md`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets a plugin declare how its objects are merged with those of another history. See `core/merge/DESIGN.md`.
+"""Lets a plugin declare how its objects are merged with those of another history. See `core/recovery/merge/DESIGN.md`.
 
 A plugin declares `merge_rules`. `unsent apply` and `snapshot repair` run the same rules, and permit different steps.
 """

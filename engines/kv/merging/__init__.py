@@ -1,4 +1,4 @@
-"""Merges a KV mount with that of a former primary. See `core/merge/DESIGN.md`."""
+"""Merges a KV mount with that of a former primary. See `core/recovery/merge/DESIGN.md`."""
 
 from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
 from holdfast.core.plugin.helpers.protected_settings import settings_rule

@@ -1,6 +1,6 @@
 """Merges a PKI mount's revocations, issuers and managed certificates with those of another history.
 
-See `core/merge/DESIGN.md`.
+See `core/recovery/merge/DESIGN.md`.
 """
 
 from holdfast.core.plugin.helpers.mount_keys import mount_key_rule

@@ -16,7 +16,8 @@ from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
-from holdfast.core.restore.records import Declarations
+from holdfast.core.recovery.restore.records import Declarations
+from holdfast.core.recovery.unsent.service import UnsentChanges
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine
@@ -24,7 +25,6 @@ from holdfast.engines.totp import TotpEngine
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.server.replication.gaps import find_gaps
-from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction

@@ -20,7 +20,7 @@ from support.virtual.replication_sim.runner import Result, simulate
 from support.virtual.restored_sites import REPAIR, read, repair, restore, save
 from support.virtual.simulated_sites import DR, Site
 
-from holdfast.core.merge import planning
+from holdfast.core.recovery.merge import planning
 from holdfast.proto.errors import NotFound
 
 UNSENT = f"{DR}/unsent"

@@ -315,7 +315,7 @@ async def test_the_list_is_paginated_and_the_skipped_changes_are_limited(monkeyp
 
     for name in "cde":
         await put(sites.paris, f"secret/{name}", "2")
-    monkeypatch.setattr("holdfast.server.replication.unsent.service.LISTED_MAX", 2)
+    monkeypatch.setattr("holdfast.core.recovery.unsent.service.LISTED_MAX", 2)
     result = await sites.unsent.apply("secret")
     assert (len(result.skipped), result.skipped_count) == (2, 3)
 
@@ -372,7 +372,7 @@ async def test_the_children_of_a_token_that_was_revoked_alone_are_orphaned_befor
             assert await commit(cleanup.batch())
         return committed
 
-    monkeypatch.setattr("holdfast.server.replication.unsent.service.BATCH_CHANGES", 1)
+    monkeypatch.setattr("holdfast.core.recovery.unsent.service.BATCH_CHANGES", 1)
     monkeypatch.setattr(sites, "commit", commit_and_clean_up)
     assert not (await sites.unsent.apply()).skipped
 

@@ -1,0 +1,1 @@
+"""Recovers what a failover or a restore left behind in another history."""

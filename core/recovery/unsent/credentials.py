@@ -1,0 +1,165 @@
+"""Re-applies the changes to tokens and leases that a failover left unreplicated.
+
+They are written through the token and lease stores, which maintain the indexes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from holdfast.core.background.throttle import throttle
+from holdfast.core.leases import entries as lease_entries
+from holdfast.core.leases import expiration, revocation_jobs
+from holdfast.core.leases import store as leases
+from holdfast.core.leases.adoption import adopt_lease
+from holdfast.core.leases.revocation_jobs import Job
+from holdfast.core.plugin.names import paced
+from holdfast.core.recovery.unsent.change import CHANGED_AT_PRIMARY, Plan, add_once
+from holdfast.core.recovery.unsent.retained import Retained
+from holdfast.core.tokens import entries as token_entries
+from holdfast.core.tokens import revoked_prefixes, tidy
+from holdfast.core.tokens import store as tokens
+from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
+from holdfast.storage.transaction import Transaction
+
+
+def pending_revocations(retained: Retained, store: str) -> RevokedPrefixes:
+    """Return the unreplicated revocations by prefix whose tokens the former primary had not deleted yet."""
+    return revoked_prefixes.decode(retained.value(f"{store}/{revoked_prefixes.NAME}"))
+
+
+async def find_revoked(retained: Retained, store: str, revoked: RevokedPrefixes, txn: Transaction) -> list[str]:
+    """Return the hashes of the primary's tokens that unreplicated revocations by prefix cover.
+
+    The two clusters count generations separately after the promotion, so the record itself cannot be re-applied.
+    """
+    view, found = txn.view(store), list[str]()
+
+    async def scan_page(after: str) -> str:
+        hashes, after = await tidy.page(view, after)
+        for position, token_hash in enumerate(hashes, 1):
+            await throttle(position)
+            entry = await tokens.entry_at(view, token_hash)
+            if entry is not None and revoked.covers(entry) and not retained.since_promotion(entry.created):
+                found.append(token_hash)
+        return after
+
+    cursor = ""
+    while revoked.prefixes and (cursor := await txn.unchecked(scan_page(cursor))):
+        pass
+    return found
+
+
+async def plan_token(
+    retained: Retained, store: str, revoked: RevokedPrefixes, token_hash: str, indexes: Sequence[str], txn: Transaction
+) -> Plan | None:
+    """Plan how to re-apply an unreplicated change to a token.
+
+    store: the storage path of the namespace's tokens.
+    revoked: the result of `pending_revocations`.
+    indexes: the retained records that point to the token.
+    """
+    path = f"{store}/id/{token_hash}"
+    record, present_record = retained.value(path), await txn.get(path)
+    ours = None if record is None else token_entries.decode(record)
+    present = None if present_record is None else token_entries.decode(present_record)
+    if ours is not None and revoked.covers(ours):
+        ours = None
+    elif ours is not None and ours.generation:
+        # With a generation that the primary has not reached, the token would survive the next revocation there.
+        newest = await revoked_prefixes.load(txn.view(store)) if present is None else present
+        ours = replace(ours, generation=min(ours.generation, newest.generation or 0) or UNSET)
+    if ours == present:
+        return None
+    renewed = present is not None and retained.since_promotion(present.renewed)
+    if ours is None:
+        assert present is not None
+        token = tokens.AuthenticatedToken(token_hash, present)
+        conflict = "it was renewed at the primary, and may only have expired here" if renewed else ""
+        return Plan("revoke", conflict, edit=lambda txn: tokens.revoke(txn.view(store), token))
+    writes = {index: retained.value(index) for index in indexes}
+    plan = Plan("write", writes=writes | {path: token_entries.encode(ours)})
+    if present is None:
+        if not any(index.startswith(f"{store}/accessor/") for index in indexes):
+            return None  # created before the fork, so the primary has revoked it
+        if not retained.never_replicated(ours.created):
+            plan.conflict = "the primary may have revoked it"
+        await add_once(plan, retained, path, txn)
+    elif renewed or ours.num_uses > present.num_uses:
+        plan.conflict = CHANGED_AT_PRIMARY
+    return plan
+
+
+def pending_jobs(retained: Retained) -> list[Job]:
+    """Return the unreplicated revocations by prefix whose leases the former primary had not marked yet.
+
+    A job is never copied, because its generation means nothing at the primary. That of a disabled mount is left out:
+    re-applying the mount's removal revokes its leases, and skipping that must not.
+    """
+    records = (retained.value(path) for path in retained.entries if path.startswith(f"{leases.LEASES_PREFIX}/job/"))
+    jobs = (revocation_jobs.decode(record) for record in records if record is not None)
+    return [job for job in jobs if not (job.mount or job.tidy)]
+
+
+async def find_covered(retained: Retained, jobs: Sequence[Job], txn: Transaction) -> list[str]:
+    """Return the IDs of the primary's leases that the result of `pending_jobs` covers."""
+    view = txn.view(leases.LEASES_PREFIX)
+    found: list[str] = []
+
+    async def scan_job(job: Job) -> None:
+        walk = revocation_jobs.Walk(*revocation_jobs.roots(job))
+        while paths := await walk.page(view, expiration.PAGE):
+            async for path in paced(paths):
+                is_index = not path.startswith("entry/")
+                lease_id = await leases.read_index(view, path) if is_index else path.removeprefix("entry/")
+                lease = None if lease_id is None else await leases.load(view, lease_id)
+                if lease is not None and job.covers(lease) and not retained.since_promotion(lease.issued):
+                    found.append(lease.id)
+
+    for job in jobs:
+        await txn.unchecked(scan_job(job))
+    return found
+
+
+async def plan_lease(
+    retained: Retained, jobs: Sequence[Job], now: datetime, lease_id: str, txn: Transaction
+) -> Plan | None:
+    """Plan how to re-apply an unreplicated change to a lease.
+
+    If the former primary deleted the lease, it already revoked the credential in the external system, so only the
+    lease's records are removed.
+
+    jobs: the result of `pending_jobs`.
+    """
+    path = f"{leases.LEASES_PREFIX}/entry/{lease_id}"
+    present = await leases.load(txn.view(leases.LEASES_PREFIX), lease_id)
+    record = retained.value(path)
+    ours = None if record is None else lease_entries.decode(record)
+    if path not in retained.entries:  # only a job has changed it
+        ours = present
+    held = lease_entries.LeaseState.HELD
+    if ours is not None:
+        if ours.state is held and (covering := [job for job in jobs if job.covers(ours)]):
+            force = any(job.force for job in covering)
+            ours = replace(ours, state=lease_entries.LeaseState.REVOKING, due=now, force=force, explicit=True)
+        ours = await adopt_lease(txn, ours)
+        if ours is None:
+            return None
+    if ours == present or (ours is not None and present is not None and present.state is not held):
+        return None
+
+    async def edit(txn: Transaction) -> None:
+        view = txn.view(leases.LEASES_PREFIX)
+        if present is not None:
+            leases.remove(view, present)
+        if ours is not None:
+            leases.add(view, ours)
+
+    if ours is None or ours.state is not held:
+        return Plan("revoke", edit=edit)
+    renewed = present is not None and retained.since_promotion(present.renewed)
+    return Plan("write", CHANGED_AT_PRIMARY if renewed else "", edit=edit)

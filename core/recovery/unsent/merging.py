@@ -1,0 +1,165 @@
+"""Re-applies unreplicated objects through their owner's merge rules (`core/recovery/merge/DESIGN.md`)."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.external_state import RotatedRecords
+from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Merge, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.records import decoded
+from holdfast.core.recovery.merge.draft import Draft
+from holdfast.core.recovery.merge.planning import plan_merge
+from holdfast.core.recovery.unsent.change import Plan, add_once, plan_records
+from holdfast.core.recovery.unsent.retained import Retained
+from holdfast.core.recovery.unsent.root_credentials import RootCredentials
+from holdfast.core.shares.queue import Tenant
+from holdfast.storage.transaction import Transaction
+
+_COMPLETED = "merged"
+"""The folder of a mount that marks what was added, so that repeating the command revives nothing."""
+
+_ONCE = (Step.ADOPT, Step.RECOVER)
+_REMEDIES = {Step.RECOVER: ": `unsent apply -recover-as=NAME PATH` stores the unsent key, disabled"}
+
+
+async def _report(problem: str, merge: Merge) -> None:
+    merge.propose(Step.MANUAL, problem)
+
+
+def keep_later_passwords(declared: RotatedRecords[Any], mount_uuid: str, tenant: Tenant) -> MergeRule:
+    """Return the rule that keeps a password which the primary may have set after the unsent one."""
+    if declared.served is None and declared.rotate is None:  # a rotation may need the current password
+        return RootCredentials(declared, mount_uuid, tenant).rule
+
+    def is_later(serving: Any, other: Any) -> bool:
+        differs = declared.password(serving) != declared.password(other)
+        return differs and declared.rotated_at(serving) > declared.rotated_at(other)
+
+    decode = partial(decoded, declared.record_type)
+    return EmbeddedSecrets(folder=declared.path, api_folder=declared.path, decode=decode, differ=is_later).to_rule()
+
+
+class MergedArea:
+    """The unreplicated records of a mount or a part of the core at the storage path `area`.
+
+    is_new: whether the mount or namespace was created too late to reach the promoted cluster.
+    is_removed: whether this cluster removed the mount or namespace, so that a deletion may be only a part of that.
+    """
+
+    def __init__(
+        self,
+        retained: Retained,
+        area: str,
+        paths: Sequence[str],
+        rules: Sequence[MergeRule],
+        context: MergeContext,
+        *,
+        is_new: bool,
+        is_removed: bool,
+    ) -> None:
+        self._is_new_area = is_new
+        self._is_removed = is_removed
+        self._retained = retained
+        self._area = area
+        self._rules = [rule for rule in rules if rule.after_failover]
+        self._context = context
+        self._paths = paths
+
+    async def _decrypt(self) -> Records:
+        return {path: self._retained.value(f"{self._area}/{path}") async for path in paced(self._paths)}
+
+    def _is_new(self, storage_path: str) -> bool:
+        return self._is_new_area or self._retained.is_new(storage_path)
+
+    def _is_new_object(self, path: str, created: datetime | None) -> bool:
+        return self._is_new(self._locate(path)) or (created is not None and self._retained.never_replicated(created))
+
+    def _locate(self, path: str) -> str:
+        return f"{self._area}/{path}" if path else self._area
+
+    def _synced(self) -> datetime | None:
+        fork = self._retained.fork
+        if self._retained.entries[f"{self._area}/{self._paths[0]}"].key.startswith(fork.gaps):
+            return None
+        return datetime.fromtimestamp(fork.synced_ms / 1000, UTC) if fork.synced_ms else self._context.now
+
+    async def split(self, txn: Transaction) -> AsyncIterator[tuple[MergeRule, ChangedObject]]:
+        """Yield the objects that the rules merge."""
+        if not self._rules:
+            return
+        histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
+        for rule in self._rules:
+            owned = {path: record for path, record in histories.changed.items() if rule.owns(path)}
+            if not owned:
+                continue
+            try:
+                async for changed in rule.split(replace(histories, changed=owned)):
+                    yield rule, changed
+            except BadRecord as error:  # it must not hide the other changes
+                unreadable = ChangedObject(name=rule.owned[0], path="", records={})
+                yield replace(rule, merge=partial(_report, error.message)), unreadable
+
+    async def plan_other_records(self, txn: Transaction) -> Plan | None:
+        """Plan to copy the records that no rule merges."""
+        owners = [rule for rule in self._rules if not rule.copies_unprotected]
+        paths = [path for path in self._paths if not any(rule.owns(path) for rule in owners)]
+        for protects in (rule.protects for rule in self._rules if rule.protects is not None and paths):
+            histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
+            paths = [path async for path in paced(paths) if not await protects(histories, path)]
+        stored = [self._locate(path) for path in paths]
+        plan = await plan_records(self._retained, f"{self._area}/", stored, txn, self._is_new)
+        if plan is not None and plan.action == "write":
+            await add_once(plan, self._retained, self._locate(min(self._paths)), txn)
+        return plan
+
+    def _marker_prefix(self, changed: ChangedObject) -> str:
+        unsent = sorted(item for item in changed.records.items() if item[0] != COMPARED)
+        digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, unsent))).hexdigest()
+        return f"{self._area}/{_COMPLETED}/{digest[:32]}"
+
+    async def plan_object(
+        self, rule: MergeRule, changed: ChangedObject, txn: Transaction, mount_options: Mapping[str, str] | None = None
+    ) -> Plan | None:
+        """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
+        markers: dict[Step, str] = {}
+        progress_path = None
+        if rule.marks_adoption:
+            prefix = self._marker_prefix(changed)
+            markers = {step: f"{prefix}-{step}" for step in _ONCE}
+            progress_path = f"{prefix}-progress"
+        context = replace(
+            self._context,
+            synced=self._synced(),
+            is_new=self._is_new_object,
+            mount_options=mount_options or {},
+            permitted={*self._context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
+            completed=[step for step, path in markers.items() if await txn.get(path) is not None],
+        )
+        merged = await plan_merge(rule, changed, txn, self._area, context, progress_path=progress_path)
+        steps = {step for step, _ in (*merged.taken, *merged.remaining)}
+        if not steps:
+            return None
+        if changed.is_deletion and self._is_removed and merged.taken and Step.RETIRE not in context.permitted:
+            return Plan("delete", conflict="its mount or namespace was removed, and it may have been deleted with that")
+        plan = Plan("write", pages=merged.pages, shares_batch=rule.shares_batches and len(merged.pages) == 1)
+        if changed.is_deletion or steps == {Step.RETIRE}:
+            plan.action = "revoke" if rule.retires_unforced else "delete"
+        for step, _ in merged.taken:
+            if step in markers:
+                merged.pages[-1].writes[markers[step]] = b""
+        reason = "; ".join(detail + _REMEDIES.get(step, "") for step, detail in merged.remaining)
+        if any(step in (Step.RETIRE, Step.CONFIGURE) for step, _ in merged.remaining):
+            plan.conflict = reason
+        else:
+            plan.blocked = reason
+        return plan

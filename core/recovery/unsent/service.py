@@ -1,0 +1,305 @@
+"""Lists, reads and re-applies the changes that this cluster had and a promoted cluster lacked."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any
+
+from holdfast.cluster.replication.unsent import UnsentPart
+from holdfast.core.background.throttle import throttle
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mark_used, mount_table
+from holdfast.core.plugin.internal.merging import MergeContext, Step
+from holdfast.core.recovery.restore.records import Declarations
+from holdfast.core.recovery.unsent.catalog import Catalog
+from holdfast.core.recovery.unsent.change import Change, Plan
+from holdfast.core.recovery.unsent.markers import prune_some
+from holdfast.core.recovery.unsent.retained import open_retained
+from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotFound
+from holdfast.storage.batch import Batch
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+APPLIED_MAX = 1000
+"""The most unreplicated changes that one request re-applies."""
+
+LISTED_MAX = 1000
+"""How many listed or skipped changes one response describes."""
+
+BATCH_CHANGES, BATCH_BYTES = 50, 512 * 1024
+ATTEMPTS = 5
+RECORDS_SHOWN_MAX = 100
+
+_PRUNE_TIMEOUT_S = 5.0
+
+_RECORD_OVERHEAD_BYTES = 4096
+"""An upper bound on a record's key and envelope."""
+
+
+@dataclass
+class Page:
+    """A part of the list of changes. next: where the following page starts; empty on the last page."""
+
+    changes: list[dict[str, Any]] = field(default_factory=list)
+    next: str = ""
+
+
+@dataclass
+class ApplyResult:
+    """The result of re-applying unreplicated changes at the primary.
+
+    skipped: the first LISTED_MAX of the `skipped_count` changes that are blocked or have a conflict.
+    more: whether the request stopped at APPLIED_MAX.
+    """
+
+    applied: list[dict[str, Any]] = field(default_factory=list)
+    skipped: list[dict[str, Any]] = field(default_factory=list)
+    skipped_count: int = 0
+    more: bool = False
+
+
+class UnsentChanges:
+    """Lists, reads and re-applies the changes that did not reach a promoted cluster.
+
+    parts: the retained data.
+    begin: starts a transaction on the present state.
+    commit: commits a batch at the primary and returns whether its preconditions held.
+    """
+
+    def __init__(
+        self,
+        *,
+        parts: Callable[[], Iterable[UnsentPart]],
+        open_keyring: Callable[[bytes], Keyring],
+        begin: Callable[[], Transaction],
+        commit: Callable[[Batch], Awaitable[bool]],
+        now: Callable[[], datetime],
+        random_bytes: Callable[[int], bytes],
+        plugins: Declarations,
+    ) -> None:
+        self._random_bytes = random_bytes
+        self._plugins = plugins
+        self._parts = parts
+        self._open_keyring = open_keyring
+        self._begin = begin
+        self._commit = commit
+        self._now = now
+
+    async def summarize(self) -> dict[str, Any]:
+        """Return the unreplicated KV secrets and the number of other unreplicated records, even if
+        already re-applied.
+        """
+        async with self._catalogs() as catalogs:
+            secrets = [
+                {"path": secret.path, **secret.changed.summary, "revision": secret.revision, "epoch": secret.epoch}
+                for catalog in catalogs
+                async for secret in catalog.secrets(self._begin())
+                if secret.changed.summary is not None
+            ]
+            return {"secrets": secrets, "other_records": sum(catalog.count_other_records() for catalog in catalogs)}
+
+    async def list_changes(self, path: str = "", *, after: str = "", limit: int = LISTED_MAX) -> Page:
+        """Return one page of the changes at or below a path that the present state does not include, sorted by path.
+
+        after: `next` of the previous page. A page exceeds `limit` only to include all changes of its last path."""
+        page = Page()
+        async with self._catalogs() as catalogs:
+            selected = [change for change in await self._select(catalogs, path) if not after or change.path > after]
+            for turn, change in enumerate(sorted(selected, key=lambda change: change.path), 1):
+                await throttle(turn)
+                if (plan := await change.plan(self._begin())) is None:
+                    continue
+                if len(page.changes) >= limit and change.path != page.changes[-1]["path"]:
+                    page.next = page.changes[-1]["path"]
+                    break
+                page.changes.append(_describe(change, plan))
+        return page
+
+    async def read_secret(self, path: str) -> dict[str, Any]:
+        """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound."""
+        async with self._catalogs() as catalogs:
+            for catalog in reversed(catalogs):
+                async for secret in catalog.secrets(self._begin()):
+                    if secret.path == path and secret.changed.read is not None:
+                        return secret.changed.read() | {"epoch": secret.epoch}
+        raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
+
+    async def check_may_recover(self) -> None:
+        """Raise FailedPrecondition while a node may run a release that ignores `recover_as`."""
+        (await self._begin().feature_level()).require(FeatureLevel.V0_7, "Recovering a key under another name")
+
+    async def apply(self, path: str = "", *, force: bool = False, recover_as: str = "") -> ApplyResult:
+        """Re-apply the unreplicated changes at or below a path. Idempotent.
+
+        force: also re-apply those that may undo a change at the new primary.
+        recover_as: the new name of the colliding key at the path.
+        """
+        result = ApplyResult()
+        async with self._catalogs((Step.RETIRE, Step.CONFIGURE) if force else (), recover_as) as catalogs:
+            changes = await self._select(catalogs, path)
+            if recover_as and {change.path for change in changes} != {path.strip("/")}:
+                raise InvalidArgument("recover_as names one key: set `path` to its path in the list", field="path")
+            position = 0
+            while position < len(changes) and len(result.applied) < APPLIED_MAX:
+                for _ in range(ATTEMPTS):
+                    if done := await self._apply_batch(changes[position : position + BATCH_CHANGES], result, force):
+                        position += done
+                        break
+                else:
+                    raise Conflict("the data keeps changing at the primary: list the changes, then apply them again")
+            result.more = position < len(changes)
+        return result
+
+    async def prune_markers(self) -> None:
+        """Delete the markers of what was applied, before the changes are discarded. Gives up on an absent primary."""
+        with suppress(HoldfastError, TimeoutError):
+            async with asyncio.timeout(_PRUNE_TIMEOUT_S), open_retained(self._parts(), self._open_keyring) as forks:
+                # Only a former primary knows of creations. A secondary must leave the markers for that cluster.
+                for epoch in sorted({retained.epoch for retained in forks if retained.created}):
+                    while await prune_some(txn := self._begin(), epoch):
+                        await self._commit(txn.batch())
+
+    async def _apply_batch(self, changes: Sequence[Change], result: ApplyResult, force: bool) -> int:  # noqa: FBT001
+        """Re-apply as many changes as fit in a batch. Returns how many were handled; 0 if a precondition failed."""
+        txn = self._begin()
+        applied: list[dict[str, Any]] = []
+        skipped: list[dict[str, Any]] = []
+        handled = 0
+        for path, mount in (await mount_table(txn, ROOT)).mounts.items():
+            if mount.unused:  # re-applied secrets bypass the write path, which would clear the flag
+                await mark_used(txn, ROOT, path)
+                if not await self._commit(txn.batch()):
+                    return 0
+                txn = self._begin()
+        for change in changes:
+            await throttle(handled + 1)
+            plan = await change.plan(txn)
+            if plan is not None and plan.pages:
+                if txn.writes and (not plan.shares_batch or txn.written_bytes + plan.pages[0].size > BATCH_BYTES):
+                    break
+                description = _describe(change, replace(plan, conflict="", blocked=""))
+                if plan.shares_batch:
+                    if not await plan.pages[0].write(txn):
+                        return 0
+                    applied.append(description)
+                else:
+                    if not await self._commit_merge(plan, txn):
+                        return 0
+                    txn = self._begin()
+                    result.applied.append(description)
+                if plan.blocked or plan.conflict:
+                    skipped.append(_describe(change, plan))
+            elif plan is not None and (plan.blocked or (plan.conflict and not force)):
+                skipped.append(_describe(change, plan))
+            elif plan is not None:
+                pages = _paginate(plan)
+                if handled and (len(pages) > 1 or txn.written_bytes + _size(pages[0]) > BATCH_BYTES):
+                    break
+                if len(pages) > 1:
+                    if not await self._commit_pages(pages, txn):
+                        return 0
+                    result.applied.append(_describe(change, plan))
+                    return 1
+                _write(txn, pages[0])
+                if plan.edit is not None:
+                    await plan.edit(txn)
+                applied.append(_describe(change, plan))
+            handled += 1
+        if txn.writes and not await self._commit(txn.batch()):
+            return 0
+        result.applied += applied
+        result.skipped += skipped[: LISTED_MAX - len(result.skipped)]
+        result.skipped_count += len(skipped)
+        return handled
+
+    async def _commit_merge(self, plan: Plan, txn: Transaction) -> bool:
+        """Commit the pages of a merge, the first in the transaction that planned it. Return False if it is outdated."""
+        for page in plan.pages or ():
+            if not await page.write(txn) or (txn.writes and not await self._commit(txn.batch())):
+                return False
+            txn = self._begin()
+        return True
+
+    async def _commit_pages(self, pages: Sequence[dict[str, bytes | None]], planned: Transaction) -> bool:
+        """Commit a change that is too large for one batch, unless its records have changed since it was planned."""
+        written: dict[str, bytes | None] = {}
+        for page in pages:
+            txn = self._begin()
+            for path in page:
+                if await txn.get(path) != (written[path] if path in written else await planned.get(path)):
+                    return False
+            _write(txn, page)
+            written = page
+            if not await self._commit(txn.batch()):
+                return False
+        return True
+
+    async def _select(self, catalogs: Sequence[Catalog], path: str) -> list[Change]:
+        prefix = f"{path.strip('/')}/".lstrip("/")
+        changes = [change for catalog in catalogs for change in await catalog.changes(self._begin())]
+        return [change for change in changes if change.is_selected(prefix)]
+
+    @asynccontextmanager
+    async def _catalogs(self, forced: Collection[Step] = (), new_name: str = "") -> AsyncIterator[list[Catalog]]:
+        async with open_retained(self._parts(), self._open_keyring) as forks:
+            catalogs = []
+            for retained in forks:
+                context = MergeContext(
+                    now=self._now(),
+                    random_bytes=self._random_bytes,
+                    generate=asyncio.to_thread,
+                    forked=datetime.fromtimestamp(retained.fork.at_ms / 1000, UTC),
+                    after_restore=False,
+                    permitted={Step.ADOPT, *forced, *([Step.RECOVER] if new_name else [])},
+                    new_name=new_name,
+                )
+                catalogs.append(await Catalog.load(retained, self._begin(), self._plugins, context))
+            yield catalogs
+
+
+def _describe(change: Change, plan: Plan) -> dict[str, Any]:
+    return {
+        "path": change.path,
+        "kind": change.kind,
+        "action": plan.action,
+        "status": plan.status,
+        "reason": plan.blocked or plan.conflict,
+        "records": dict(islice(plan.records.items(), RECORDS_SHOWN_MAX)),
+        "record_count": len(plan.records),
+        "epoch": change.epoch,
+    }
+
+
+def _paginate(plan: Plan) -> list[dict[str, bytes | None]]:
+    """A plan's writes in pages that each fit in a batch; at least one page."""
+    pages: list[dict[str, bytes | None]] = [{}]
+    size = 0
+    for path, value in plan.writes.items():
+        length = _size({path: value})
+        if size and size + length > BATCH_BYTES:
+            pages.append({})
+            size = 0
+        pages[-1][path] = value
+        size += length
+    if plan.marker is not None:
+        for page in pages:
+            page[plan.marker.path] = plan.marker.encode(page, is_last=page is pages[-1])
+    return pages
+
+
+def _size(page: dict[str, bytes | None]) -> int:
+    return sum(_RECORD_OVERHEAD_BYTES + len(value or b"") for value in page.values())
+
+
+def _write(txn: Transaction, page: dict[str, bytes | None]) -> None:
+    for path, value in page.items():
+        if value is None:
+            txn.delete(path)
+        else:
+            txn.put(path, value)
