@@ -321,7 +321,8 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
     authority = await authorities.load_issuer(view, role.issuer_ref or authorities.DEFAULT)
     if authority.enabled is False:
         raise FailedPrecondition(
-            f"the issuer is disabled: add another at issuers/import, or write enabled=true to issuer/{authority.id}"
+            f"the issuer is disabled ({authority.id}), and may have been retired: list issuers/, write enabled=true to"
+            " the one that should sign, and choose that one at config/issuers or in the role"
         )
     template = keys.CertificateTemplate(
         nonce=ctx.random_bytes(32),

@@ -27,6 +27,10 @@ async def _merge(merge: Merge) -> None:
     serving = await authorities.load_all(merge.serving)
     for path, other in written.items():
         if all(other.id != authority.id for authority in serving):
+            if path == "ca":
+                merge.consequences[Step.ADOPT] = (
+                    f"the later default issuer is adopted disabled. To sign with it, run {_describe_switch(other.id)}"
+                )
             await _adopt(merge, other, as_default=path == "ca" and not serving)
     for authority in serving:
         if authority.id in others:
@@ -46,8 +50,19 @@ async def _merge(merge: Merge) -> None:
 
 async def _disable(merge: Merge, authority: Authority) -> None:
     detail = f"issuer {authority.id} was retired, so it is disabled"
+    merge.consequences[Step.RETIRE] = (
+        "the roles that use a retired issuer sign nothing. Choose its successor from `holdfast list {mount}issuers`,"
+        f" and run {_describe_switch('ID')}"
+    )
     if authority.enabled is not False and merge.propose(Step.RETIRE, detail):
         await authorities.store(merge.serving, msgspec.structs.replace(authority, enabled=False))
+
+
+def _describe_switch(issuer_id: str) -> str:
+    return (
+        f"`holdfast write {{mount}}issuer/{issuer_id} enabled=true` and"
+        f" `holdfast write {{mount}}config/issuers default={issuer_id}`"
+    )
 
 
 async def _repeat_deletion(merge: Merge, authority: Authority) -> None:

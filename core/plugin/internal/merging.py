@@ -103,6 +103,8 @@ class Merge(Histories):
     """
     warnings: list[str] = field(default_factory=list)
     """What the operator must know about a step that a repair takes. Its listed detail can predate an earlier step."""
+    consequences: dict[Step, str] = field(default_factory=dict)
+    """What does not work after a step of a repair, and what to run then. "{mount}" stands for the mount's path."""
 
     def propose(self, step: Step, detail: str) -> bool:
         """Report a step to the operator, and return whether to take it. `detail` must not contain secrets."""

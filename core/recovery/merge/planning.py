@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from holdfast.core.plugin import Text
@@ -55,6 +55,7 @@ class MergePlan:
     disabled: Sequence[str] = ()
     """`Merge.disabled`, as storage paths."""
     warnings: Sequence[str] = ()
+    consequences: Mapping[Step, str] = field(default_factory=dict)
 
 
 async def plan_merge(
@@ -95,7 +96,14 @@ async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: 
     remaining = [(step, detail) for step, detail in merge.proposed if step not in context.permitted]
     pages = await _paginate(rule, draft) if taken else ()
     disabled = list(map(draft.locate, merge.disabled))
-    return MergePlan(taken=taken, remaining=remaining, pages=pages, disabled=disabled, warnings=merge.warnings)
+    return MergePlan(
+        taken=taken,
+        remaining=remaining,
+        pages=pages,
+        disabled=disabled,
+        warnings=merge.warnings,
+        consequences=merge.consequences,
+    )
 
 
 async def _paginate(rule: MergeRule, draft: Draft) -> list[Page]:

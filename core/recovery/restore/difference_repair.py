@@ -41,7 +41,18 @@ class Evaluation:
         """Return one entry for each step that remains."""
         fields = {"id": f"{DIFFERENCES}/{digest}", "path": self.path, "kind": self.kind, "age": self.difference.age}
         suffix = f"; {self.obstacle}" if self.obstacle else ""
-        return [fields | {"action": step.value, "detail": detail + suffix} for step, detail in self.plan.remaining]
+        return [
+            fields | {"action": step.value, "detail": detail + suffix, "consequence": self._describe_consequence(step)}
+            for step, detail in self.plan.remaining
+        ]
+
+    def _describe_consequence(self, step: Step) -> str:
+        """Return what does not work after a step, and what to run then, or ""."""
+        if consequence := self.plan.consequences.get(step):
+            return consequence.replace("{mount}", self.path.removesuffix(self.difference.path))
+        if step is Step.RETIRE and self.kind == "key":
+            return "the clients that use what is retired fail. Move them to its successor, or create one"
+        return ""
 
 
 def listing_context(now: datetime) -> MergeContext:

@@ -22,6 +22,10 @@ _ISSUERS = "issuers/"
 _KEYS = "keys/"
 _ISSUING = "issuing-certificates"
 _SETTINGS_DIFFER = "the primary's settings differ, and may be newer"
+_STOPS_ISSUING = (
+    "the roles that use this issuer can issue nothing. Choose its successor from `holdfast list {mount}issuers`, and"
+    " run `holdfast write {mount}config/issuers default=ID`, or change their issuer_ref"
+)
 
 
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
@@ -69,6 +73,8 @@ async def _merge(merge: Merge) -> None:
     before = await records.load_index(merge.serving)
     other = await records.load_index(merge.other)
     object_id = merge.name.partition("/")[2]
+    if merge.name.startswith(_ISSUERS):
+        merge.consequences[Step.RETIRE] = _STOPS_ISSUING
     if merge.name == _INDEX:
         index = await _merge_defaults(merge, before, other)
     elif merge.name.startswith(_KEYS):
@@ -157,6 +163,8 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
     entry = other_index.issuers.get(issuer_id)
     if other is None or entry is None:
         return index
+    if other_index.issuer == issuer_id and entry.key_id:
+        merge.consequences[Step.ADOPT] = _describe_switch(issuer_id, other, _find_key_id(index, other_index, entry))
     if Step.RECOVER in merge.context.completed:  # its name and settings are now the operator's
         return index
     if serving_id := _find_equal(index.issuers, entry):
@@ -191,6 +199,20 @@ def _may_have_been_deleted(merge: Merge, other: Issuer) -> bool:
     if merge.changed.get(_KEYS + other.key_id):
         return False
     return merge.may_have_been_deleted(parse_certificate(other.certificate).not_valid_before_utc)
+
+
+def _find_key_id(index: Index, other_index: Index, entry: IndexEntry) -> str:
+    """Return the ID that an issuer's key has once it is adopted."""
+    return _find_equal(index.keys, other_index.keys[entry.key_id]) or entry.key_id
+
+
+def _describe_switch(issuer_id: str, issuer: Issuer, key_id: str) -> str:
+    return (
+        "the later default issuer is adopted only to sign CRLs. To issue with it, run"
+        f" `holdfast write {{mount}}key/{key_id} enabled=true`,"
+        f" `holdfast patch {{mount}}issuer/{issuer_id} usage={','.join(issuer.usage)}` and"
+        f" `holdfast write {{mount}}config/issuers default={issuer_id}`"
+    )
 
 
 def _common_usage(issuer: Issuer, other: Issuer) -> tuple[str, ...]:
