@@ -92,7 +92,7 @@ help: ## list the targets
 $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 	@echo "installing into $(VENV) (a minute or two the first time)"
 	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the package name in release 0.1.0
-	@EDITABLE=1 $(INSTALL) $(VENV) run . server
+	@EDITABLE=1 $(INSTALL) $(VENV) run . server,databases
 	@touch $@
 
 $(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
@@ -137,7 +137,7 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (wit
 	@$(COMPILE) -o requirements/build.txt requirements/build.in
 	@$(COMPILE) -o requirements/proto.txt -c requirements/build.txt requirements/proto.in
 	@$(COMPILE) -o requirements/docs.txt -c requirements/build.txt requirements/docs.in
-	@$(COMPILE) -o requirements/run.txt --extra server pyproject.toml
+	@$(COMPILE) -o requirements/run.txt --extra server,databases pyproject.toml
 	@$(COMPILE) -o requirements/dev.txt -c requirements/run.txt --all-extras pyproject.toml
 	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml
 	@$(COMPILE) -o requirements/dist.txt -c requirements/dev.txt requirements/dist.in

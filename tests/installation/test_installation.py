@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 from support.pytest_plugins.prerequisites import require
+from support.servers.postgres import CREATION, postgres
 
 from holdfast.client.local.node import free_ports
 
@@ -128,6 +129,22 @@ def test_server_wheel_runs_node_and_client_only_install_connects(wheels: dict[st
         assert refused.returncode == 1
         assert "holdfast-secrets[server]" in refused.stderr
         assert "Traceback" not in refused.stderr
+
+
+@pytest.mark.exhaustive
+def test_lock_of_the_demo_cluster_issues_a_postgresql_user(wheels: dict[str, Path], tmp_path: Path) -> None:
+    demo = Environment(tmp_path / "demo")
+    demo.install("run", wheels["holdfast-secrets"], "server,databases")
+    with postgres() as server, demo.development_node() as variables:
+        for words in (
+            ["secrets", "enable", "database"],
+            ["write", "database/config/shop", *(f"{name}={value}" for name, value in server.config.items())],
+            ["write", "database/roles/shop", "db_name=shop", f"creation_statements={CREATION}"],
+            ["read", "database/creds/shop"],
+        ):
+            result = demo.run("holdfast", *words, variables=variables)
+            assert result.returncode == 0, result.stderr
+        assert len(server.users()) == 1
 
 
 @pytest.mark.exhaustive

@@ -41,6 +41,10 @@ def test_a_server_is_installed_with_the_tested_versions(lock: str) -> None:
     assert pins(lock).items() <= pins("dev").items()
 
 
+def test_the_demo_cluster_has_the_postgresql_driver() -> None:
+    assert {"psycopg", "psycopg-binary"} <= pins("run").keys()
+
+
 def test_the_stubs_are_generated_for_the_oldest_supported_runtime() -> None:
     assert [pins("proto")[name] for name in ("grpcio", "protobuf")] == [
         pins("lowest")[name] for name in ("grpcio", "protobuf")
