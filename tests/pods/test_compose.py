@@ -149,8 +149,9 @@ def test_recipe_works_with_podman(host: Machine, engine: str) -> None:
 
     host.run(PODMAN_SETUP)
     wait_for(lambda: run("docker version"), "Podman's service starts")
-    # There is no terminal, so the key and the token come from standard input.
+    # There is no terminal, so the key, the token and the secret come from standard input.
     replacements = {
+        "docker exec -it holdfast-node holdfast kv": "printf s3cr3t | docker exec -it holdfast-node holdfast kv",
         "exec -it": "exec -i",
         "operator unseal\n": "operator unseal -\n",
         "holdfast login\n": "holdfast login -\n",
