@@ -20,6 +20,7 @@ START = "sudo systemctl enable --now holdfast"
 UNSEAL = "for _ in 1 2 3; do holdfast operator unseal; done"
 INITIALIZE = f"holdfast operator init; {UNSEAL}; holdfast login; holdfast kv put secret/hello greeting=world"
 MAIN_PID = "sudo systemctl show --value -p MainPID holdfast"
+AUDIT_LOG = "/var/log/holdfast/default-audit-node-1.log"
 MEMBERS_EVENT = '"event": "members"'
 CURL = "curl -fsS --cacert /etc/holdfast/tls/ca.crt https://127.0.0.1:8200"
 KEPT_FILES = "sudo find /etc/holdfast /var/backups/holdfast -type f -exec sha256sum {} + | sort; id holdfast"
@@ -141,7 +142,7 @@ def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, pack
     assert (host.run(MAIN_PID), running_directories(host)) == (pid, first)
     (second,) = version_directories(host) - first
 
-    host.interact(f"export HOLDFAST_TOKEN={host.token}\n{upgrade_check}{restart}{UNSEAL}")
+    host.interact(f"{upgrade_check.replace(' -context=local', '')}{restart}{UNSEAL}")
     check_serves(host, NEXT_VERSION)
     assert running_directories(host) == {second}
 
@@ -166,6 +167,26 @@ def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, pack
     host.interact(*page_commands("Remove"))
     assert host.run("sudo find /usr /etc -name '*holdfast*'") == "/etc/holdfast"
     assert host.run(KEPT_FILES) == kept
+
+
+def test_audit_log_is_bounded_and_an_existing_configuration_gets_none(host: DebianHost) -> None:
+    host.interact(f"{INSTALL}; {START}; {INITIALIZE}")
+    host.run(f"""
+        for _ in $(seq 12); do
+            sudo truncate --size=50M {AUDIT_LOG}  # as if it were full
+            holdfast kv get secret/hello
+        done
+    """)
+    sizes = host.run("sudo find /var/log/holdfast -type f -name '*.log*' -printf '%s\\n'").split()
+    assert len(sizes) == 10
+    assert sum(map(int, sizes)) <= 500 * 2**20
+
+    host.run("sudo sed -i '/^audit:/,$d' /etc/holdfast/node.yaml")
+    configuration = host.run("sudo cat /etc/holdfast/node.yaml")
+    host.interact(f"{INSTALL} --reinstall; sudo systemctl restart holdfast; {UNSEAL}")
+    assert host.run("sudo cat /etc/holdfast/node.yaml") == configuration
+    check_serves(host, __version__)
+    assert "default" not in host.run("holdfast audit list 2>&1 || [ $? = 2 ]")
 
 
 def test_installation_resumes_after_each_interruption(host: DebianHost) -> None:

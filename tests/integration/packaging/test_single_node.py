@@ -97,6 +97,26 @@ def test_repeated_run_changes_nothing(directory: Path) -> None:
     assert read_tree(directory) == before
 
 
+def test_existing_configuration_gets_no_audit_device(directory: Path, tmp_path: Path) -> None:
+    assert prepare("-a", tmp_path, directory) == (0, "")
+    assert not load(directory / "node.yaml").audit.devices
+
+
+def test_audit_directory_declares_a_file_of_bounded_size(directory: Path, tmp_path: Path) -> None:
+    (directory / "node.yaml").unlink()
+    assert prepare("-a", tmp_path, "-d", directory / "data", "-s", tmp_path / "snapshots", directory) == (0, "")
+    assert holdfastd("--config", str(directory / "node.yaml"), "--check-config").code == 0
+    (device,) = load(directory / "node.yaml").audit.devices
+    assert Path(device.options["file_path"]).parent == tmp_path
+    assert (device.options["rotate_bytes"], device.options["rotate_max_files"]) == ("50MiB", 9)
+
+
+@pytest.mark.parametrize("audit_directory", ["", "logs", '/var/"log'])
+def test_invalid_audit_directory_writes_nothing(tmp_path: Path, audit_directory: str) -> None:
+    code, errors = prepare("-a", audit_directory, tmp_path)
+    assert (code, "-a" in errors, read_tree(tmp_path)) == (1, True, {})
+
+
 def test_run_after_the_certificates_were_published_keeps_them(prepared: Path, directory: Path) -> None:
     assert read_tree(directory / "tls") == read_tree(prepared / "tls")
 
