@@ -73,6 +73,8 @@ class KvMetadata:
     custom_metadata: Mapping[str, str] = field(repr=False)
     versions: tuple[KvVersion, ...]
     last_updated_by: KvAuthor | None = field(default=None, compare=False)
+    readable_names: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """The authors' names by entity ID, for display only: a name may come from a claim, and need not be unique."""
 
 
 class KvEventKind(enum.Enum):

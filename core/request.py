@@ -200,6 +200,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
         uses the spelling that already has an entity, and further spellings count as `other_aliases`.
     single_use: set if the core must reject a second completion of this login.
     display_name: a human-readable name, which the core prefixes with the mount path.
+    claimed_name: what the identity provider calls the person, such as an email address. Reports show it beside the
+        entity's ID, and it decides nothing.
     metadata: shown in token lookups and in the audit log.
     alias_metadata: the metadata to store on the entity alias; None for all of `metadata`.
     alias_custom_metadata: the custom metadata of the entity alias, if the login creates it.
@@ -223,6 +225,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[str, ...] | None = None
     policies: tuple[str, ...] = ()
     display_name: str = ""
+    claimed_name: str | msgspec.UnsetType = msgspec.UNSET
     metadata: dict[str, str] = {}
     alias_metadata: dict[str, str] | None = None
     alias_custom_metadata: dict[str, str] = {}

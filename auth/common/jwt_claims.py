@@ -279,6 +279,13 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
     return value
 
 
+def readable_name(claims: Mapping[str, Any]) -> str:
+    """Return what the standard claims call a person, or "". An address that is marked as unverified is skipped."""
+    is_unverified = claims.get("email_verified") in (False, "false")
+    names = (None if is_unverified else claims.get("email"), *map(claims.get, ("preferred_username", "upn", "name")))
+    return next((name.strip() for name in names if isinstance(name, str) and name.strip()), "")
+
+
 def check_patterns(role: Role) -> list[str]:
     """Return a warning for each role parameter that can never match, or whose "*" is matched literally.
 

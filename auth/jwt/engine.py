@@ -387,6 +387,8 @@ async def _login_of(
         if role.groups_claim and claims.claim(said, role.groups_claim) is None:  # a group's policies may deny access
             raise LoginRejected("the claim in groups_claim is missing")
         groups = claims.groups(role, said)
+    if is_oidc and (claimed_name := claims.readable_name(said)):
+        login = msgspec.structs.replace(login, claimed_name=claimed_name)
     return msgspec.structs.replace(login, groups=groups, case_insensitive=case_insensitive)
 
 

@@ -266,6 +266,7 @@ def _metadata(response: pb.ReadMetadataResponse) -> KvMetadata:
         custom_metadata=dict(response.custom_metadata),
         versions=tuple(_version(version) for version in response.versions),
         last_updated_by=_author(response.last_updated_by),
+        readable_names=dict(response.readable_names),
     )
 
 

@@ -24,6 +24,7 @@ from holdfast.core.access.token_access import load_entity, token_scope
 from holdfast.core.audit_search.lines import parse_address
 from holdfast.core.audit_search.messages import DENIED, SUCCESS, Filter, Query, Result
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
+from holdfast.core.identity.names import add_names
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.vault_rights import needs_create
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
@@ -167,6 +168,7 @@ class _Replay:
                 change["count"], change["last"] = change["count"] + group.count, max(change["last"], group.last)
         order = list(Change)
         ranked = sorted(changes.values(), key=lambda change: (order.index(change["change"]), -change["count"]))
+        await add_names(self._txn, self._scope, self._scope, ranked[:limit])
         return {
             "requests": sum(counts.values()),
             **{change.value: count for change, count in counts.items()},

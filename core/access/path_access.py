@@ -20,6 +20,7 @@ from holdfast.core.audit_search.parameters import requested_timeout_s
 from holdfast.core.identity import cached_policies_of, identity_prefix, policies_of
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
+from holdfast.core.identity.names import add_names
 from holdfast.core.mounts.kv_paths import resolve_api_path
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.scope import Scope
@@ -97,6 +98,8 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
                 problems.append(f"not all {kind} of {scope.path or 'the root namespace'} were examined: time ran out")
     for items in found.values():
         items.sort(key=lambda item: (item["namespace"], item.get("name") or item.get("display_name") or ""))
+    await add_names(txn, ctx.caller.scope, ctx.scope, found["tokens"])
+    await add_names(txn, ctx.caller.scope, ctx.scope, found["entities"], id_field="id")
     notes = [*path_notes, *problems, *_general_notes(ctx.scope, routes, target.path, operation)]
     if restriction is not None:
         notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")

@@ -16,6 +16,7 @@ from holdfast.core.audit_search.parameters import (
     requested_timeout_s,
 )
 from holdfast.core.identity import cached_policies_of
+from holdfast.core.identity.names import find_names
 from holdfast.core.mounts.scope import ROOT_ID, Scope
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext
@@ -97,6 +98,7 @@ async def _describe_reach(
         "status": status,
         "display_name": display_name,
         "entity_id": entity_id,
+        "readable_name": (await find_names(txn, ctx.caller.scope, scope, [entity_id])).get(entity_id, ""),
         "namespace": scope.path,
         "policies": sorted(sources),
         "policy_sources": sources,

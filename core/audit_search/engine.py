@@ -20,6 +20,7 @@ from holdfast.core.audit_search.parameters import (
     requested_period,
     requested_timeout_s,
 )
+from holdfast.core.identity.names import add_names
 from holdfast.core.mounts.kv_paths import audited_paths
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -127,12 +128,15 @@ class AuditSearchEngine:
         )
         entries, cursor = _select_page(query, result, limit)
         groups = result.groups[0] if query.groupings else []
+        described_entries = [_describe_entry(entry, full=query.full) for entry in entries]
+        described_groups = describe_groups(data["group_by"], groups[: data["group_limit"]])
+        await add_names(view, ctx.caller.scope, ctx.scope, [*described_entries, *described_groups])
         response = {
-            "entries": [_describe_entry(entry, full=query.full) for entry in entries],
+            "entries": described_entries,
             "next_cursor": cursor,
             "total": result.total if query.counts else None,
             "histogram": _describe_histogram(query, result) if query.interval_s else None,
-            "groups": describe_groups(data["group_by"], groups[: data["group_limit"]]) if query.groupings else None,
+            "groups": described_groups if query.groupings else None,
             "groups_truncated": result.groups_truncated or len(groups) > data["group_limit"],
         }
         return Response(data=response | describe_coverage(query, result), audit_as_one_hash=True)

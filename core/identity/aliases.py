@@ -97,6 +97,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     changes: dict[str, Any] = {"updated": ctx.now}
     if name:
         changes["name"] = name
+    if name not in ("", alias.name) or accessor not in ("", alias.mount_accessor):  # it may now be another person's
+        changes["claimed_name"] = msgspec.UNSET
     if existing is None or accessor not in ("", alias.mount_accessor):
         changes |= {"mount_accessor": accessor, "site": entities.site.id if entities.site else msgspec.UNSET}
     if existing is None:

@@ -13,6 +13,7 @@ from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.letter_case import warn_of_other_case
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
+from holdfast.core.identity.names import readable_name
 from holdfast.core.identity.records import MERGED_MAX, Entity, with_former_names
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import (
@@ -147,6 +148,7 @@ async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, 
     return {
         "id": entity.id,
         "name": entity.name,
+        "readable_name": readable_name(entity),
         "namespace_id": ctx.scope.id,
         "metadata": fields.metadata_as_written(ctx, entity),
         "policies": sorted(fields.policies_as_written(entity)),
@@ -258,7 +260,8 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
     def info(_: str, entity: Entity) -> dict[str, Any]:
-        return {"name": entity.name, "aliases": [fields.alias_summary(ctx, alias, table) for alias in entity.aliases]}
+        aliases = [fields.alias_summary(ctx, alias, table) for alias in entity.aliases]
+        return {"name": entity.name, "readable_name": readable_name(entity), "aliases": aliases}
 
     entities, table = directory(view), await alias_mounts(ctx, view)
     return await listing.by_id(ctx, entities, "entity", find=entities.entity, info=info, what="entities")

@@ -10,9 +10,10 @@ import structlog
 
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import with_groups
+from holdfast.core.identity.names import is_displayable
 from holdfast.core.identity.records import Alias, Entity, GroupType
 from holdfast.core.identity.sites import Site
-from holdfast.core.plugin import Login, StorageView
+from holdfast.core.plugin import FeatureLevel, Login, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 log = structlog.stdlib.get_logger(__name__)
@@ -35,6 +36,7 @@ async def entity_of_login(
     groups: Sequence[str] = (),
     other_names: Sequence[str] = (),
     custom_metadata: Mapping[str, str] | None = None,
+    claimed_name: str = "",
     site: Site | None = None,
 ) -> str:
     """Return the ID of a login's entity, creating the entity if the alias is new. Writes only what has changed.
@@ -44,6 +46,7 @@ async def entity_of_login(
     groups: the login's external group names. The entity leaves the mount's other external groups.
     other_names: see `Login.other_aliases`.
     custom_metadata: stored on the alias only if it is new, as in Vault.
+    claimed_name: see `Login.claimed_name`. If it is empty or cannot be displayed, the alias keeps its last one.
     site: see `sites.site_of`.
 
     Raises PermissionDenied if the entity of any of the names is disabled.
@@ -72,6 +75,8 @@ async def entity_of_login(
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
         entity = _with_updated_alias(existing, mount_accessor, name, dict(metadata), now)
+    if is_displayable(claimed_name) and await view.feature_level() >= FeatureLevel.V0_9:
+        entity = _with_claimed_name(entity, mount_accessor, claimed_name)
     entity = await _with_external_groups(directory, entity, mount_accessor, groups)
     if entity != existing:
         await directory.put_entity(entity, existing)
@@ -131,6 +136,14 @@ def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict
         msgspec.structs.replace(alias, name=name, metadata=metadata, updated=now)
         if alias.mount_accessor == accessor and (alias.name, alias.metadata) != (name, metadata)
         else alias
+        for alias in entity.aliases
+    )
+    return msgspec.structs.replace(entity, aliases=aliases)
+
+
+def _with_claimed_name(entity: Entity, accessor: str, claimed_name: str) -> Entity:
+    aliases = tuple(
+        msgspec.structs.replace(alias, claimed_name=claimed_name) if alias.mount_accessor == accessor else alias
         for alias in entity.aliases
     )
     return msgspec.structs.replace(entity, aliases=aliases)

@@ -4,7 +4,7 @@ from holdfast.core.plugin.presentation import POLICY, EnginePresentation, Format
 
 PRESENTATION = EnginePresentation(
     response_fields=(
-        *unmasked("name id type client_id"),
+        *unmasked("name readable_name id type client_id"),
         *masked("client_secret token url barcode"),
         *unmasked("policies", refers_to=POLICY),
         *unmasked(

@@ -57,6 +57,8 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a client created the alias or changed `custom_metadata`. Otherwise Vault mode returns null for none."""
     site: str | msgspec.UnsetType = msgspec.UNSET
     """The ID of the cluster that created the alias, if its mount has `local_aliases` (`sites.py`)."""
+    claimed_name: str | msgspec.UnsetType = msgspec.UNSET
+    """The last `Login.claimed_name`, for display only (`names.py`). Stored from feature level 8."""
 
     def __repr__(self) -> str:
         return f"<Alias {self.id}>"

@@ -67,6 +67,7 @@ async def resolve_entity(
         groups=groups,
         other_names=login.other_aliases,
         custom_metadata=login.alias_custom_metadata,
+        claimed_name="" if without_primary else login.claimed_name or "",  # a name is not worth a failed login
         site=site,
     )
     return entity_id, await cached_policies_of(txn, at.scope, entity_id)

@@ -102,6 +102,13 @@ class Introspection:
                 every_token=True,
             ),
             PathSpec(
+                "ui/login-methods",
+                {Operation.READ: OperationSpec(_list_login_methods, "List the auth methods for the login page.")},
+                "The path and type of each auth method with listing_visibility=unauth.",
+                tree=True,
+                unauthenticated=True,
+            ),
+            PathSpec(
                 "ui/namespaces",
                 {Operation.READ: OperationSpec(self._list_namespaces, "List the namespaces.")},
                 "The current namespace, and those of its descendants in which the token's policies grant anything.",
@@ -300,6 +307,15 @@ def _to_response(ctx: HandlerContext, mount: MountedEngine, entry: Mount | None)
         described["config"] |= {name: effective[name] for name in ("default_lease_ttl", "max_lease_ttl")}
         return described
     return {"type": mount.engine.type, "description": mount.description, "options": mount.options or None}
+
+
+async def _list_login_methods(ctx: HandlerContext, view: StorageView) -> Response:
+    methods = [
+        {"path": path.removeprefix("auth/"), "type": entry.type}
+        for path, entry in sorted((await _table_entries(view, ctx.scope)).items())
+        if path.startswith("auth/") and entry.config.listing_visibility == "unauth"
+    ]
+    return Response(data={"methods": methods})
 
 
 def _summary(ctx: HandlerContext, entry: Mount) -> dict[str, Any]:

@@ -7,6 +7,7 @@ A mount's `max_lease_ttl` replaces the system's, whether longer or shorter, and 
 keeps the limits from when it was issued, and a token until it is renewed. `token_type` is for auth methods. Top-level
 fields in `audit_non_hmac_*_keys` are recorded in plaintext; a request rejected before routing is hashed completely.
 `listing_visibility=unauth` lists a mount for every token and, in Vault mode, also without a token.
+In both modes, the login page offers such an auth method first (`sys/internal/ui/login-methods`).
 """
 
 from __future__ import annotations
@@ -74,7 +75,8 @@ CONFIG: Mapping[str, Field] = {
         'Maximum TTL of this mount\'s leases and tokens, including renewals, or "system" for the system maximum.'
     ),
     "listing_visibility": Text(
-        'List the mount for every token ("unauth"), or only for tokens with access to it ("hidden").',
+        'List the mount for every token ("unauth"), or only for tokens with access to it ("hidden").'
+        " The login page offers a listed auth method first.",
         choices=VISIBILITIES,
         default=None,
     ),

@@ -17,6 +17,7 @@ from holdfast.core.background.worker_pool import (
     WorkerPool,
 )
 from holdfast.core.identity.engine import IDENTITY_PATH
+from holdfast.core.identity.names import find_names
 from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
@@ -101,6 +102,7 @@ class Contexts:
             explain_purge_hold=self.runtime.explain_purge_hold,
             check_substitution=partial(self.effects.substitution_denial, routed),
             find_key_version=partial(self._find_key_version, routed, now),
+            find_names=partial(find_names, target.txn, routed.token.scope, scope),
         )
 
     async def _find_key_version(self, routed: RoutedRequest, now: datetime, key: str) -> int | None:

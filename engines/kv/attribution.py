@@ -46,6 +46,10 @@ class _Record(msgspec.Struct, array_like=True):
             self.actors.append(actor)
         return self.actors.index(actor)
 
+    def used_actors(self) -> list[Actor]:
+        indexes = {self.last, *self.created.values(), *self.deleted.values()}
+        return [self.actors[index] for index in indexes if index is not None]
+
 
 _DECODER = msgspec.msgpack.Decoder(_Record)
 _UNUSED_MAX = 4
@@ -122,6 +126,12 @@ def add_to_metadata(metadata: dict[str, Any], secret: Secret) -> dict[str, Any]:
             "deleted_by": describe(deleter),
         }
     return metadata | {"last_updated_by": describe(record.last)}
+
+
+async def author_names(ctx: HandlerContext, secret: Secret) -> dict[str, dict[str, str]]:
+    """Return the field of a metadata read with the authors' readable names by entity ID, unless none has one."""
+    names = await ctx.find_names([actor.entity_id for actor in _decode(secret).used_actors()])
+    return {"readable_names": names} if names else {}
 
 
 def without_deletions(secret: Secret, numbers: Iterable[int]) -> Secret:

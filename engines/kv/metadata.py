@@ -7,7 +7,7 @@ import msgspec
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.helpers.azure_vault import change_settings
 from holdfast.core.plugin.helpers.soft_delete import DAYS_MIN
-from holdfast.engines.kv.attribution import add_to_metadata
+from holdfast.engines.kv.attribution import add_to_metadata, author_names
 from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
 from holdfast.engines.kv.effects import AWS_ACTIONS, DESCRIBE, authorize_metadata_changes
@@ -40,7 +40,7 @@ async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is None:
         raise not_found()
     if not ctx.data["details"]:
-        return Response(data=add_to_metadata(secret_metadata(secret), secret))
+        return Response(data=add_to_metadata(secret_metadata(secret), secret) | await author_names(ctx, secret))
     status = {"rotation": await rotation_status(ctx, view, secret), "accessed": await last_access_date(view, secret)}
     details = all_details(secret)
     for version in details["versions"]:

@@ -184,6 +184,7 @@ def metadata(fields: Mapping[str, Any]) -> pb.ReadMetadataResponse:
         custom_metadata=fields.get("custom_metadata") or {},
         versions=[version_metadata({**version, "version": number}) for number, version in numbered],
         last_updated_by=fields.get("last_updated_by"),
+        readable_names=fields.get("readable_names"),
     )
 
 

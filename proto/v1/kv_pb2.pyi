@@ -592,6 +592,26 @@ class ReadMetadataResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ReadableNamesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     CURRENT_VERSION_FIELD_NUMBER: _builtins.int
     OLDEST_VERSION_FIELD_NUMBER: _builtins.int
     CREATED_TIME_FIELD_NUMBER: _builtins.int
@@ -602,6 +622,7 @@ class ReadMetadataResponse(_message.Message):
     CUSTOM_METADATA_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
     LAST_UPDATED_BY_FIELD_NUMBER: _builtins.int
+    READABLE_NAMES_FIELD_NUMBER: _builtins.int
     current_version: _builtins.int
     oldest_version: _builtins.int
     max_versions: _builtins.int
@@ -621,6 +642,10 @@ class ReadMetadataResponse(_message.Message):
 
     @_builtins.property
     def last_updated_by(self) -> Global___KvAuthor: ...
+    @_builtins.property
+    def readable_names(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The authors' names by entity ID, for display only: a name may come from a claim, and need not be unique."""
+
     def __init__(
         self,
         *,
@@ -634,10 +659,11 @@ class ReadMetadataResponse(_message.Message):
         custom_metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         versions: _abc.Iterable[Global___VersionMetadata] | None = ...,
         last_updated_by: Global___KvAuthor | None = ...,
+        readable_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["created_time", b"created_time", "delete_version_after", b"delete_version_after", "last_updated_by", b"last_updated_by", "updated_time", b"updated_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cas_required", b"cas_required", "created_time", b"created_time", "current_version", b"current_version", "custom_metadata", b"custom_metadata", "delete_version_after", b"delete_version_after", "last_updated_by", b"last_updated_by", "max_versions", b"max_versions", "oldest_version", b"oldest_version", "updated_time", b"updated_time", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cas_required", b"cas_required", "created_time", b"created_time", "current_version", b"current_version", "custom_metadata", b"custom_metadata", "delete_version_after", b"delete_version_after", "last_updated_by", b"last_updated_by", "max_versions", b"max_versions", "oldest_version", b"oldest_version", "readable_names", b"readable_names", "updated_time", b"updated_time", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

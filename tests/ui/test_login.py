@@ -407,7 +407,7 @@ def test_oidc_login_uses_vault_callback_url_and_returns_to_deep_link(ui: Ui, api
             asked = dict(parse_qsl(urlsplit(route.request.url).query))
             now = int(time.time())
             claims = {"iss": provider.url, "aud": "holdfast", "sub": "ada", "iat": now, "exp": now + 300}
-            provider.id_token = provider.token(**claims, nonce=asked["nonce"])
+            provider.id_token = provider.token(**claims, nonce=asked["nonce"], email="<b>ada</b>@example.com")
             location = f"{asked['redirect_uri']}?{urlencode({'state': asked['state'], 'code': 'granted'})}"
             route.fulfill(status=302, headers={"location": location})
 
@@ -420,3 +420,19 @@ def test_oidc_login_uses_vault_callback_url_and_returns_to_deep_link(ui: Ui, api
         expect_heading(ui, "Share")
         expect(page).to_have_url(re.compile("/ui/share$"))
         assert api.read("auth/token/lookup-self", token=session_token(ui))["meta"]["role"] == "staff"
+        expect(page.get_by_role("button", name="Account: <b>ada</b>@example.com")).to_be_visible()
+
+
+def test_login_page_offers_the_visible_method_first(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/visible", {})
+    for path, kind in (("company", "oidc"), ("accounts", "userpass")):
+        api.write(f"visible/sys/auth/{path}", {"type": kind, "config": {"listing_visibility": "unauth"}})
+    page = ui.open("/?namespace=visible", token="")
+    page.evaluate("localStorage.removeItem('holdfast.login')")
+    page.reload()
+    methods = page.get_by_label("Login method")
+    expect(methods).to_have_value("oidc")
+    assert methods.locator("option").all_inner_texts()[:3] == ["OIDC", "Password", "Token"]
+    expect(page.get_by_label("Mount path")).to_have_value("company")
+    methods.select_option("userpass")
+    expect(page.get_by_label("Mount path")).to_have_value("accounts")

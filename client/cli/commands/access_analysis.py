@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.client.cli.commands.audit_search import log_table, short_time
+from holdfast.client.cli.output.names import with_name
 
 _KINDS = {"policies": "policy", "groups": "group", "entities": "entity", "roles": "role", "tokens": "token"}
 
@@ -49,7 +50,7 @@ def format_token_access(report: Mapping[str, Any]) -> str:
     policies = [f"{name} ({', '.join(sources)})" for name, sources in report["policy_sources"].items()]
     summary = {
         "Status": _STATUS[report["status"]],
-        "Name": report["display_name"],
+        "Name": with_name(report["display_name"], report.get("readable_name")),
         "Entity": report["entity_id"],
         "Namespace": report["namespace"],
         "Policies": ", ".join(policies),
@@ -91,7 +92,7 @@ def format_draft_effect(effect: Mapping[str, Any]) -> str:
             [
                 change["change"].replace("_", " "),
                 change["count"],
-                change["display_name"],
+                with_name(change["display_name"], change.get("readable_name")),
                 f"{change['operation']} {change['namespace']}{change['path']}",
                 f"line {change['line']}: {change['detail']}" if change["line"] else change["detail"],
             ]
@@ -105,8 +106,8 @@ def format_draft_effect(effect: Mapping[str, Any]) -> str:
 
 def _name(kind: str, item: Mapping[str, Any]) -> str:
     if kind == "tokens":
-        return f"{item['display_name']} (accessor {item['accessor']})"
-    return str(item["path"] if kind == "roles" else item["name"])
+        return f"{with_name(item['display_name'], item.get('readable_name'))} (accessor {item['accessor']})"
+    return with_name(item["path"] if kind == "roles" else item["name"], item.get("readable_name"))
 
 
 def _sources(sources: Sequence[Mapping[str, Any]]) -> str:

@@ -12,6 +12,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.times import FORMS, parse_time
 from holdfast.client.cli.output.formats import plain, table, timestamp
+from holdfast.client.cli.output.names import added_name
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -126,9 +127,10 @@ def _format_result(result: Mapping[str, Any]) -> str:
         return "\n\n".join(parts)
     parts = [_format_histogram(result["histogram"]["buckets"])] if result["histogram"] else []
     if groups := result["groups"]:
-        fields = [name for name in groups[0] if name not in ("count", "first", "last")]
+        fields = [name for name in groups[0] if name not in ("count", "first", "last", "readable_name")]
         rows = [[group["count"], *(group[name] for name in fields), short_time(group["last"])] for group in groups]
-        parts.append(log_table(["Count", *(name.replace("_", " ").capitalize() for name in fields), "Last"], rows))
+        headings = ["Count", *(name.replace("_", " ").capitalize() for name in fields), "Last"]
+        parts.append(_table_with_names(headings, rows, groups))
     more = " Not all groups are shown." if result["groups_truncated"] else ""
     return "\n\n".join([*parts, f"Total: {result['total']}.{more}"])
 
@@ -146,7 +148,15 @@ def _format_entries(entries: Sequence[Mapping[str, Any]]) -> str:
         ]
         for entry in entries
     ]
-    return log_table(["Time", "Node", "Caller", "Address", "Operation", "Path", "Outcome"], rows)
+    return _table_with_names(["Time", "Node", "Caller", "Address", "Operation", "Path", "Outcome"], rows, entries)
+
+
+def _table_with_names(headings: list[str], rows: list[list[Any]], items: Sequence[Mapping[str, Any]]) -> str:
+    """Format a table, with the callers' readable names if they add something. They come last, so no column moves."""
+    names = [item.get("readable_name", "") for item in items]
+    if not any(added_name(item.get("display_name", ""), name) for item, name in zip(items, names, strict=True)):
+        return log_table(headings, rows)
+    return log_table([*headings, "Name"], [[*row, name] for row, name in zip(rows, names, strict=True)])
 
 
 def _format_histogram(buckets: Sequence[Mapping[str, Any]]) -> str:

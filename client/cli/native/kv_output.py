@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.output.formats import pairs, section, table, timestamp
+from holdfast.client.cli.output.names import with_name
 from holdfast.client.cli.output.responses import envelope
 from holdfast.client.durations import format_duration
 
@@ -90,6 +91,7 @@ def _metadata_facts(stored: KvMetadata) -> dict[str, Any]:
         "last_updated_by": _author(stored.last_updated_by),
         "max_versions": stored.max_versions,
         "oldest_version": stored.oldest_version,
+        **({"readable_names": dict(stored.readable_names)} if stored.readable_names else {}),
         "updated_time": timestamp(stored.updated_time),
         "versions": {
             str(version.version): {
@@ -105,7 +107,8 @@ def _metadata_facts(stored: KvMetadata) -> dict[str, Any]:
 
 
 def _metadata_text(facts: dict[str, Any]) -> str:
-    facts = facts | {"last_updated_by": _actor(facts["last_updated_by"])}
+    names = facts.get("readable_names", {})
+    facts = facts | {"last_updated_by": _actor(facts["last_updated_by"], names), "readable_names": None}
     general = pairs({key: value for key, value in facts.items() if key != "versions" and value is not None})
     headings = ["Version", "Created", "Deleted", "Destroyed", "Created By", "Deleted By"]
     rows = [
@@ -114,8 +117,8 @@ def _metadata_text(facts: dict[str, Any]) -> str:
             facts_of["created_time"],
             facts_of["deletion_time"] or None,
             facts_of["destroyed"],
-            _actor(facts_of["created_by"]),
-            _actor(facts_of["deleted_by"]),
+            _actor(facts_of["created_by"], names),
+            _actor(facts_of["deleted_by"], names),
         ]
         for number, facts_of in facts["versions"].items()
     ]
@@ -128,9 +131,10 @@ def _author(author: KvAuthor | None) -> dict[str, str] | None:
     return None if author is None else {name: value for name, value in vars(author).items() if value}
 
 
-def _actor(author: dict[str, str] | None) -> str | None:
+def _actor(author: dict[str, str] | None, names: dict[str, str]) -> str | None:
     """Name an author. The importer of a version did not write it."""
     if author is None:
         return None
-    name = author.get("actor") or author.get("entity_id")
+    entity_id = author.get("entity_id", "")
+    name = with_name(author.get("actor") or entity_id, names.get(entity_id)) or None
     return f"imported by {name}" if author.get("operation") == "import" else name

@@ -247,7 +247,7 @@ async def _store_pending(
     """
     id_ = new_id(random_bytes)
     pending = _Pending(
-        login=login,
+        login=msgspec.structs.replace(login, claimed_name=msgspec.UNSET),  # the alias has it already
         mount=at.mount.uuid,
         path=at.path,
         namespace=at.scope.path,

@@ -150,6 +150,10 @@ async def _no_key_version(key: str) -> int | None:  # noqa: ARG001  (the contrac
     return None
 
 
+async def _no_names(entity_ids: Sequence[str]) -> dict[str, str]:  # noqa: ARG001  (the contract's form)
+    return {}
+
+
 @dataclass(frozen=True)
 class Caller:
     """The caller, as an engine sees it. It never includes the token itself.
@@ -271,6 +275,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     find_key_version: Callable[[str], Awaitable[int | None]] = _no_key_version
     """Returns the latest version of the transit key "<mount>/<name>", whatever the caller's rights, or None if there is
     no such key. For built-in engines."""
+    find_names: Callable[[Sequence[str]], Awaitable[dict[str, str]]] = _no_names
+    """Returns the readable names of entities that acted in this namespace, by ID. For built-in engines."""
 
     @property
     def subrequest(self) -> Subrequest:

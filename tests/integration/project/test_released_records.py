@@ -21,7 +21,9 @@ pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
     "auth.gcp.configuration:Config.without_scheme": "an endpoint without a scheme requires the level",
+    "core.identity.records:Alias.claimed_name": "`entity_of_login` sets it only at the level",
     "core.pipeline.response_codec:_EncodedResponse.doubt": "never stored: it is set after the commit, for a worker",
+    "core.request:Login.claimed_name": "never stored: a login that awaits MFA is stored without it",
     "core.strict_requests.state:_Setting": "`sys/config/strict-requests` requires the level",
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""

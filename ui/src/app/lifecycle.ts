@@ -2,6 +2,7 @@
 import { challenge } from "../api/challenge";
 import { ApiError, api, detailsOf, isDenied, lastFailure, request } from "../api/client";
 import { clearToasts } from "../components";
+import { withName } from "../lib/names";
 import { Store } from "../lib/store";
 import { discardDraft, keepDraft, keptDraft, resumeDraft } from "./keptDraft";
 import { endProviderSession } from "./providerSession";
@@ -83,6 +84,13 @@ function lifetimeOf(ttlSeconds: number, renewable: boolean): Pick<Session, "expi
 
 const isInvalidToken = (error: unknown) => isDenied(error) && detailsOf(error).reason === "UNAUTHENTICATED";
 
+/** Return the readable name of a token's entity, which the default policy lets it read. This consumes no limited use. */
+async function readOwnName(token: string, { entity_id, num_uses }: Auth | TokenInfo): Promise<string | undefined> {
+  if (!entity_id || num_uses) return undefined;
+  const reading = api.read<{ readable_name?: string }>(`identity/entity/id/${entity_id}`, { token });
+  return (await reading.catch(() => undefined))?.readable_name;
+}
+
 /** Return the session of a token that the user already has. Throws ApiError. */
 export async function sessionOfToken(token: string): Promise<Session> {
   let info: TokenInfo | undefined;
@@ -94,7 +102,7 @@ export async function sessionOfToken(token: string): Promise<Session> {
   }
   return {
     token,
-    displayName: info?.display_name || "token",
+    displayName: withName(info?.display_name || "token", info && (await readOwnName(token, info))),
     user: info?.entity_id || info?.accessor,
     namespace: currentNamespace(),
     issued: false,
@@ -104,10 +112,11 @@ export async function sessionOfToken(token: string): Promise<Session> {
 }
 
 /** Return the session of a login. */
-export function sessionOfAuth(auth: Auth): Session {
+export async function sessionOfAuth(auth: Auth): Promise<Session> {
+  const name = auth.metadata?.username ?? (await readOwnName(auth.client_token, auth));
   return {
     token: auth.client_token,
-    displayName: auth.metadata?.username ?? auth.metadata?.email ?? auth.metadata?.role ?? "Account",
+    displayName: name || (auth.metadata?.email ?? auth.metadata?.role ?? "Account"),
     user: auth.entity_id || auth.accessor,
     namespace: currentNamespace(),
     issued: true,

@@ -25,6 +25,7 @@ import {
 } from "../../components";
 import { download } from "../../lib/download";
 import { formatCount, formatTime } from "../../lib/format";
+import { withName } from "../../lib/names";
 import { OPERATIONS } from "../policies/PolicyList";
 import { CoverageGaps, hasNoDevice } from "./Coverage";
 import { EntryDialog } from "./EntryDialog";
@@ -259,7 +260,11 @@ function Entries({ entries, onOpen }: { entries: Entry[]; onOpen: (entry: Entry)
             </button>
           ),
         },
-        { header: "Client", secondary: true, cell: ({ display_name }) => <span class="wrap">{display_name}</span> },
+        {
+          header: "Client",
+          secondary: true,
+          cell: (entry) => <span class="wrap">{withName(entry.display_name, entry.readable_name)}</span>,
+        },
         {
           header: "Address",
           secondary: true,

@@ -61,6 +61,7 @@ export function EntryDialog({
           ["Namespace", namespace || undefined],
           ["Path", filterable("path")],
           ["Client", filterable("display_name")],
+          ["Name", entry.readable_name || undefined],
           ["Entity", filterable("entity_id")],
           ["Token", filterable("accessor")],
           ["Policies", <PolicyLinks key="policies" names={policies} />],

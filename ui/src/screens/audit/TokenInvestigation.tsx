@@ -25,6 +25,7 @@ import {
 } from "../../components";
 import { encodeCsv } from "../../lib/csv";
 import { download } from "../../lib/download";
+import { withName } from "../../lib/names";
 import { Store } from "../../lib/store";
 import { type Rule, RuleTable } from "../policies/PolicyList";
 import { AuditFrame } from "./AuditLog";
@@ -42,6 +43,7 @@ type Read = Occurrences & { namespace: string; path: string };
 interface Analysis extends Coverage {
   status: keyof typeof STATUSES;
   display_name: string;
+  readable_name?: string;
   entity_id: string;
   policies: string[];
   expire_time: string | null;
@@ -181,7 +183,7 @@ function Findings({ analysis, subject, onRevoked }: { analysis: Analysis; subjec
       {analysis.truncated && (
         <Alert tone="warning">The lists are truncated. Choose a shorter period, or export the requests.</Alert>
       )}
-      <Card title={analysis.display_name || "Token"} actions={actions}>
+      <Card title={withName(analysis.display_name, analysis.readable_name) || "Token"} actions={actions}>
         <Details
           items={[
             ["Policies", <PolicyLinks key="policies" names={analysis.policies} />],

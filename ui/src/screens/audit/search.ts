@@ -20,6 +20,7 @@ export interface Entry {
   outcome: Outcome;
   error: string;
   display_name: string;
+  readable_name?: string;
   entity_id: string;
   /** An HMAC of the accessor, which cannot be used to look up or revoke the token. */
   accessor: string;

@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
-import { hasStatus, messageOf, request } from "../../api/client";
+import { api, hasStatus, messageOf, request } from "../../api/client";
+import { useQuery } from "../../api/query";
 import { discardDraft, keptDraft } from "../../app/keptDraft";
 import { logoutReason, sessionOfAuth, sessionOfToken } from "../../app/lifecycle";
 import { currentLocation, currentNamespace, href, setQuery } from "../../app/router";
@@ -43,10 +44,29 @@ interface LoginProps {
   children?: ComponentChildren;
 }
 
-function initialMethod(methods: Method[], fallback: Method): [Method, string] {
+/** A method, and its mount path unless that is the default. */
+type Choice = [Method, string];
+
+/** Return the method that the link names, or else the one that this browser used last. */
+function requestedMethod(methods: Method[]): Choice | undefined {
   const text = currentLocation.value.query.get("with") ?? localStorage.getItem(LAST_METHOD_KEY) ?? "";
   const [type, mount = ""] = text.replace(/\/$/, "").split(":");
-  return [methods.find((method) => DEFAULT_MOUNTS[method] === type) ?? fallback, mount];
+  const method = methods.find((candidate) => DEFAULT_MOUNTS[candidate] === type);
+  return method && [method, mount];
+}
+
+/** Return the methods that an operator has made visible, with single sign-on first. */
+async function readVisibleMethods(signal: AbortSignal): Promise<Choice[]> {
+  const { methods } = await api.read<{ methods: { path: string; type: string }[] }>("sys/internal/ui/login-methods", {
+    token: "",
+    signal,
+  });
+  const choices = methods.flatMap(({ path, type }): Choice[] => {
+    const method = METHODS.find((candidate) => DEFAULT_MOUNTS[candidate] === type);
+    const mount = path.replace(/\/$/, "");
+    return method ? [[method, mount === type ? "" : mount]] : [];
+  });
+  return choices.toSorted(([a], [b]) => Number(b === "OIDC") - Number(a === "OIDC"));
 }
 
 function explainMissingTicket(error: unknown): never {
@@ -60,8 +80,8 @@ export function Login({ onLogin, application, children }: LoginProps) {
   const [requirement, setRequirement] = useState<MfaRequirement>();
   const [returning, setReturning] = useState(isOidcCallback);
   const [oidcError, setOidcError] = useState("");
-  const accept = ({ auth }: LoginResponse) =>
-    auth.mfa_requirement ? setRequirement(auth.mfa_requirement) : onLogin(sessionOfAuth(auth));
+  const accept = async ({ auth }: LoginResponse) =>
+    auth.mfa_requirement ? setRequirement(auth.mfa_requirement) : onLogin(await sessionOfAuth(auth));
   useLayoutEffect(() => {
     if (!returning) return;
     finishOidcLogin()
@@ -105,13 +125,20 @@ function LoginForm({
   onLogin,
   onResponse,
 }: LoginProps & { onResponse: (response: LoginResponse) => unknown }) {
-  const methods = METHODS.filter((method) => method !== "Token" || application?.maxAge !== 0);
-  const [[method, customMount], setMethod] = useState(() => initialMethod(methods, application ? "Password" : "Token"));
+  const visible = useQuery(readVisibleMethods, []).data ?? [];
+  const methods = [...new Set([...visible.map(([method]) => method), ...METHODS])].filter(
+    (method) => method !== "Token" || application?.maxAge !== 0,
+  );
+  const [chosen, setMethod] = useState(() => requestedMethod(methods));
+  const [method, customMount] = chosen ?? visible[0] ?? [application ? "Password" : "Token", ""];
   const [namespace, setNamespace] = useState(currentNamespace);
   const [name, setName] = useState((method === "OIDC" && currentLocation.value.query.get("role")) || "");
   const [secret, setSecret] = useState("");
   const [autoFocus, setAutoFocus] = useState(true);
   const [optionsOpen] = useState(Boolean(namespace || customMount));
+  useLayoutEffect(() => {
+    if (name || secret) setMethod([method, customMount]); // a late list of methods must not replace a form in use
+  }, [name, secret]);
   const mount = customMount.trim().replace(/^\/+|\/+$/g, "") || DEFAULT_MOUNTS[method];
 
   const logIn = async (path: string, body: object) =>
@@ -141,7 +168,8 @@ function LoginForm({
   };
   const select = (type: string) => {
     setAutoFocus(false); // arrow keys change the selection, so the list must keep the focus
-    setMethod([methods.find((next) => DEFAULT_MOUNTS[next] === type) ?? method, ""]);
+    const next = methods.find((candidate) => DEFAULT_MOUNTS[candidate] === type) ?? method;
+    setMethod(visible.find(([candidate]) => candidate === next) ?? [next, ""]);
     setName("");
     setSecret("");
   };

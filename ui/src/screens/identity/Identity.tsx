@@ -30,7 +30,16 @@ import {
 import { matchesFilter } from "../../lib/text";
 import { GeneratedForm, requireAbsent } from "../generated/ObjectForm";
 import { Aliases, Members } from "./Relations";
-import { findId, type IdentityKind, KINDS, listPage, PAGE_SIZE, type Principal, type Summary } from "./records";
+import {
+  findId,
+  type IdentityKind,
+  KINDS,
+  labelOf,
+  listPage,
+  PAGE_SIZE,
+  type Principal,
+  type Summary,
+} from "./records";
 
 const TABS = [
   { label: "Entities", to: KINDS.entity.screen },
@@ -72,16 +81,16 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
               label={title}
               rows={loaded
                 .flat()
-                .filter((row) => matchesFilter(filter, row.name, row.id, ...aliasesOf(row).map(({ name }) => name)))
-                .sort((a, b) => a.name.localeCompare(b.name))}
+                .filter((row) => matchesFilter(filter, labelOf(row), row.id, ...aliasesOf(row).map(({ name }) => name)))
+                .sort((a, b) => labelOf(a).localeCompare(labelOf(b)))}
               rowKey={({ id }) => id}
               empty={<Empty icon={Users} title={filter ? "Nothing matches" : `No ${title.toLowerCase()} yet`} />}
               columns={[
                 {
                   header: "Name",
-                  cell: ({ id, name }) => (
-                    <Link class="wrap" to={`${screen}/${id}`}>
-                      {name}
+                  cell: (row) => (
+                    <Link class="wrap" to={`${screen}/${row.id}`}>
+                      {labelOf(row)}
                     </Link>
                   ),
                 },
@@ -175,7 +184,12 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
     stored?.type && <Badge>{stored.type}</Badge>
   );
   return (
-    <Page title={stored?.name ?? title} crumbs={[{ label: title, to: screen }]} badges={badges} actions={actions}>
+    <Page
+      title={stored ? labelOf(stored) : title}
+      crumbs={[{ label: title, to: screen }]}
+      badges={badges}
+      actions={actions}
+    >
       <Async query={query}>
         {(data) => (
           <>

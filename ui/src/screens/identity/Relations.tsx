@@ -7,7 +7,7 @@ import { Link } from "../../app/router";
 import { useSession } from "../../app/session";
 import { Allowed, Async, Button, Card, ConfirmButton, ConfirmDialog, Select, Table, TextField } from "../../components";
 import { useMounts } from "../mounts/mounts";
-import { findId, type IdentityKind, KINDS, listPage, type Principal } from "./records";
+import { findId, type IdentityKind, KINDS, labelOf, listPage, type Principal } from "./records";
 
 const NONE = <p class="card-body muted">None</p>;
 
@@ -122,7 +122,7 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
     async (signal) => (ids?.length && !limited ? listPage(kind, undefined, signal) : []),
     [ids?.length],
   );
-  const nameOf = (id: string) => known.data?.find((one) => one.id === id)?.name ?? id;
+  const nameOf = (id: string) => labelOf(known.data?.find((one) => one.id === id) ?? { id, name: id });
 
   /** The API replaces the whole list, so start from the current members and not from those on the screen. */
   const change = async (edit: (members: string[]) => string[]) => {

@@ -1,5 +1,6 @@
 import { api } from "../../api/client";
 import type { JsonObject } from "../../lib/json";
+import { withName } from "../../lib/names";
 
 export type IdentityKind = "entity" | "group";
 
@@ -20,7 +21,7 @@ export const KINDS = {
 
 export type Alias = { id: string; name: string; mount_path: string; mount_type: string };
 
-export type Summary = { id: string; name: string; aliases?: Alias[]; alias?: Alias };
+export type Summary = { id: string; name: string; readable_name?: string; aliases?: Alias[]; alias?: Alias };
 
 /** An entity or a group. */
 export type Principal = JsonObject &
@@ -32,6 +33,8 @@ export type Principal = JsonObject &
     disabled?: boolean;
     type?: "internal" | "external";
   } & Partial<Record<"group_ids" | "parent_group_ids" | "member_entity_ids" | "member_group_ids", string[] | null>>;
+
+export const labelOf = ({ name, readable_name }: Summary) => withName(name, readable_name);
 
 export const PAGE_SIZE = 2000;
 

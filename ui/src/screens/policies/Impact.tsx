@@ -4,6 +4,7 @@ import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { Alert, Async, Badge, Button, Card, Empty, Segmented, Stat, Table, Time } from "../../components";
 import { formatCount } from "../../lib/format";
+import { withName } from "../../lib/names";
 import { capitalize } from "../../lib/text";
 import { type Coverage, CoverageGaps } from "../audit/Coverage";
 
@@ -13,6 +14,7 @@ interface Change {
   path: string;
   operation: string;
   display_name: string;
+  readable_name?: string;
   entity_id: string;
   count: number;
   last: string;
@@ -108,7 +110,7 @@ export function Impact(props: {
                     </>
                   ),
                 },
-                { header: "Client", secondary: true, cell: (row) => row.display_name },
+                { header: "Client", secondary: true, cell: (row) => withName(row.display_name, row.readable_name) },
                 { header: "Last", secondary: true, cell: ({ last }) => <Time value={last} /> },
                 { header: "Count", numeric: true, secondary: true, cell: ({ count }) => count.toLocaleString("en") },
                 {

@@ -6,6 +6,7 @@ import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import { Alert, Async, Badge, Card, Empty, Form, Select, Stat, Table, TextField } from "../../components";
+import { withName } from "../../lib/names";
 import { capitalize } from "../../lib/text";
 import { OPERATIONS, PoliciesFrame, type RuleSource, RuleSources } from "./PolicyList";
 
@@ -20,12 +21,13 @@ interface Holder {
   path?: string;
   accessor?: string;
   display_name?: string;
+  readable_name?: string;
 }
 
 const HOLDERS: Record<string, (holder: Holder) => ComponentChildren> = {
-  entities: ({ id, name, namespace }) => (
+  entities: ({ id, name = "", readable_name, namespace }) => (
     <Link to={`/identity/entities/${id}`} query={{ namespace }}>
-      {name}
+      {withName(name, readable_name)}
     </Link>
   ),
   groups: ({ id, name, namespace }) => (
@@ -34,9 +36,9 @@ const HOLDERS: Record<string, (holder: Holder) => ComponentChildren> = {
     </Link>
   ),
   roles: ({ path }) => <code>{path}</code>,
-  tokens: ({ display_name, accessor }) => (
+  tokens: ({ display_name = "", readable_name, accessor }) => (
     <>
-      {display_name} <code class="muted">{accessor}</code>
+      {withName(display_name, readable_name)} <code class="muted">{accessor}</code>
     </>
   ),
   policies: ({ name, namespace }) => (

@@ -17,6 +17,7 @@ import {
   Time,
   toast,
 } from "../../components";
+import { withName } from "../../lib/names";
 import { Diff } from "./Diff";
 import { compare } from "./draft";
 import {
@@ -46,13 +47,13 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
 
   const authorsOf = ({ version }: Version) => {
     if (!authors) return null;
-    const { created_by, deleted_by } = authors[version] ?? {};
+    const { created_by, deleted_by } = authors.versions[version] ?? {};
     return (
       <>
-        <AuthorName author={created_by} />
+        <AuthorName author={created_by} names={authors.readable_names} />
         {deleted_by && (
           <div class="muted">
-            Deleted by <AuthorName author={deleted_by} />
+            Deleted by <AuthorName author={deleted_by} names={authors.readable_names} />
           </div>
         )}
       </>
@@ -184,9 +185,10 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
   );
 }
 
-function AuthorName({ author }: { author: Author | null | undefined }) {
-  const name = author?.actor || author?.entity_id;
-  if (!name) return <span class="muted">Not recorded</span>;
+function AuthorName({ author, names }: { author: Author | null | undefined; names?: Record<string, string> }) {
+  const identifier = author?.actor || author?.entity_id;
+  if (!identifier) return <span class="muted">Not recorded</span>;
+  const name = withName(identifier, names?.[author.entity_id ?? ""]);
   return (
     <span title={author.entity_id && `Entity ${author.entity_id}`}>
       {author.operation === "import" ? `Imported by ${name}` : name}

@@ -166,11 +166,15 @@ export interface Author {
   operation?: string;
 }
 
-type Authors = Record<number, { created_by?: Author | null; deleted_by?: Author | null }>;
+interface Authors {
+  versions: Record<number, { created_by?: Author | null; deleted_by?: Author | null }>;
+  /** By entity ID. */
+  readable_names?: Record<string, string>;
+}
 
 /** Read who wrote and deleted each version, where that was recorded. */
-export async function readAuthors(secret: Item, signal: AbortSignal): Promise<Authors> {
-  return (await api.read<{ versions: Authors }>(apiPath(secret, "metadata"), { signal })).versions;
+export function readAuthors(secret: Item, signal: AbortSignal): Promise<Authors> {
+  return api.read<Authors>(apiPath(secret, "metadata"), { signal });
 }
 
 /** Read a version's key names without its values. A deleted version has no names. */
