@@ -86,6 +86,11 @@ def _may_be_replaced_unlogged(value: _Value) -> bool:
     )
 
 
+def _is_same_version(today: Secret, other: Secret, number: int) -> bool:
+    """Return whether two states of a secret have one version under a number, which a cluster restore frees again."""
+    return number in today.versions and today.versions[number].created == other.versions[number].created
+
+
 class SecretRestore:
     """The restore of one secret. name: its path in the mount. ctx: that of the restore request."""
 
@@ -126,6 +131,8 @@ class SecretRestore:
             and await is_erased_since(self._mount.view, self._name, self._at)
         ):
             number = None  # today's history is that of another path, and this path may have held another secret
+        if today is not None and number is not None and not arrived and (lost := await self._find_lost_value(today)):
+            return lost
         if number == NO_VALUE:
             return None
         if today is not None and number is not None:
@@ -145,6 +152,22 @@ class SecretRestore:
         if value.number == NO_VALUE:
             if value.doubt and today is not None:  # it may have been written between the snapshot and that time
                 raise _cannot_restore("HISTORY_GONE", self._explain_missing_history(today, number))
+            return None
+        if await self._was_erased(today, value):
+            self._check_recovers_destroyed()
+        return value
+
+    async def _find_lost_value(self, today: Secret) -> _Value | None:
+        """Return a named snapshot's value of that time, if it is later than any that today's history has until then.
+
+        A cluster restore or a failover has then rewound the history, and may have used the version's number again.
+        """
+        source = await self._sources.get(0) if self._sources.is_named else None
+        value = None if source is None else await self._in_snapshot(source, today, None)
+        if value is None or value.number == NO_VALUE:
+            return None
+        written = value.secret.versions[value.number].created
+        if any(written <= version.created <= self._at for version in today.versions.values()):
             return None
         if await self._was_erased(today, value):
             self._check_recovers_destroyed()
@@ -178,6 +201,8 @@ class SecretRestore:
             return _Value(secret, NO_VALUE, source, "the secret in the snapshot is newer than that time")
         version = secret.versions.get(number or NO_VALUE)
         if number is None or (number != NO_VALUE and (version is None or version.destroyed)):
+            return None
+        if wanted is not None and today is not None and not _is_same_version(today, secret, wanted):
             return None
         following = today.versions.get(number + 1) if today is not None and is_same else None
         if wanted is not None or taken >= self._at or (following is not None and following.created > self._at):
@@ -269,7 +294,7 @@ class SecretRestore:
         delegate, mount, name, now = self._delegate, self._mount, self._name, self._ctx.now
         known = [value.secret.versions[value.number]]
         is_same = today is not None and today.id == value.secret.id
-        if today is not None and is_same and value.number in today.versions:
+        if today is not None and is_same and _is_same_version(today, value.secret, value.number):
             known.append(today.versions[value.number])
         if any(version.attributes.disabled for version in known):
             raise FailedPrecondition(f"version {value.number}, the value of that time, is disabled: enable it first")

@@ -57,6 +57,11 @@ class Sources:
         self._opened: dict[str, Snapshot] = {}
         self._sources: dict[str, Source | None] = {"": None}
 
+    @property
+    def is_named(self) -> bool:
+        """Whether the request names its snapshot."""
+        return self._choice not in (AUTO, NONE)
+
     async def get(self, index: int) -> Source | None:
         """Return one of the SOURCES sources, or None if there is no such snapshot or it lacks the mount.
 

@@ -13,6 +13,7 @@ from support.node.kv import KvNode, rule
 
 from holdfast.engines.kv.restore import erasures
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
@@ -506,3 +507,33 @@ async def test_unversioned_secret_that_an_older_one_replaced_is_not_reported_as_
     assert await outcomes(rig, "plain/", at) == {"staging": "unchanged", "production": "DESTROYED"}
     await restore(rig, "plain/", at, recover_destroyed=True, prune=True)
     assert await rig.ask("read", "plain/production") == {"v": "production"}
+
+
+async def rewind(rig: KvNode, records: dict[bytes, Any]) -> None:
+    """Give the earlier records their values again, as a cluster restore does."""
+    puts = tuple(Put(key, record.value) for key, record in records.items() if record != rig.consensus.records.get(key))
+    await rig.consensus.propose(Batch(puts=puts), timeout_s=1)
+
+
+@pytest.mark.parametrize("since", ["nothing", "same number", "destroyed number", "same value"])
+async def test_named_snapshot_has_the_value_that_a_cluster_restore_removed(since: str) -> None:
+    rig = await KvNode().bootstrap()
+    await rig.put("secret/a", "old")
+    records = dict(rig.consensus.records)
+    await rig.put("secret/a", "lost")
+    at = rig.now()
+    safety_copy = rig.snapshot()
+    await rewind(rig, records)
+    assert await rig.value("secret/a") == "old"
+    if since != "nothing":
+        await rig.put("secret/a", "lost" if since == "same value" else "other")
+        assert await outcomes(rig, "secret/a", rig.now(), snapshot=safety_copy) == {"a": "unchanged"}
+    if since == "destroyed number":
+        later = rig.now()
+        await rig.write("secret/destroy/a", {"versions": [2]})
+        options = {"snapshot": safety_copy, "recover_destroyed": True}
+        assert await outcomes(rig, "secret/a", later, **options) == {"a": "HISTORY_GONE"}
+        return
+    expected = "unchanged" if since == "same value" else "write"
+    assert await outcomes(rig, "secret/a", at, snapshot=safety_copy) == {"a": expected}
+    assert await rig.value("secret/a") == "lost"
