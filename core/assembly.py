@@ -53,6 +53,7 @@ from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.recovery.restore.engine import RepairEngine
+from holdfast.core.recovery.restore.passwords import RunSubrequest
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.strict_requests.engine import strict_requests_mount
 from holdfast.core.tokens.batch import BatchTokens
@@ -128,7 +129,12 @@ class Settings:
 
 
 def build_router(
-    plugins: Plugins, guards: Guards, intake: Intake, policies: StoredPolicies, batch: BatchTokens
+    plugins: Plugins,
+    guards: Guards,
+    intake: Intake,
+    policies: StoredPolicies,
+    batch: BatchTokens,
+    run_subrequest: RunSubrequest,
 ) -> Router:
     """Return the router with all system mounts. Some of them describe the routes, so they use the router itself."""
     engines, transaction = plugins.engines, intake.committer.transaction
@@ -169,7 +175,7 @@ def build_router(
             *AttentionEngine(
                 checks, intake.committer.gate, intake.runtime.on_inconsistent, plugins.fallbacks, guards.other_clusters
             ).mounts(),
-            *RepairEngine(checks.declarations, guards.check_side_effects, guards.role).mounts(),
+            *RepairEngine(checks.declarations, guards.check_side_effects, guards.role, run_subrequest).mounts(),
             *DestinationsEngine(intake.node_id, plugins.destinations).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),

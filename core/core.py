@@ -177,7 +177,9 @@ class Core:
         runtime = self._runtime
         stored = StoredPolicies()
         batch = BatchTokens(self._gate)
-        self._router = build_router(self._plugins, guards, self._intake, stored, batch)
+        self._router = build_router(
+            self._plugins, guards, self._intake, stored, batch, lambda *request: self.scheduled_requests.run(*request)
+        )
         effects = EffectGuard(self._router, guards.policy or stored, guards.network, runtime)
         contexts = Contexts(
             effects,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -36,6 +37,22 @@ class ServedPassword(Generic[R]):
 
 
 @dataclass(frozen=True, kw_only=True)
+class SeparatePassword(Generic[R]):
+    """Lets the repair recover a password that is stored outside its record. A `str` argument is the record's name."""
+
+    complete: Callable[[StorageView, str, R, datetime], Awaitable[R]]
+    """Returns the record with the passwords that may be in effect at that time."""
+    list_candidates: Callable[[R], Sequence[int] | None]
+    """Returns their numbers, the most likely one first, or None if the record was not completed."""
+    adopt: Callable[[HandlerContext, StorageView, str, R, int], Awaitable[bool]]
+    """Serves one of a newer record's passwords. Returns False instead if that or a later one is served."""
+    log_in: Callable[[HandlerContext, StorageView, R, Deadline], Awaitable[None]]
+    """Logs in once with the served password. Raises LoginRejected, or another error if it cannot tell."""
+    start_rotation: Callable[[HandlerContext, StorageView, str], Awaitable[None]]
+    """Starts a rotation in the background. It needs the served password."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class RotatedRecords(Generic[R]):
     """Records that hold the password or key of an external account."""
 
@@ -61,6 +78,8 @@ class RotatedRecords(Generic[R]):
     """Schedules an immediate rotation, if that does not need the account's current password."""
     served: ServedPassword[R] | None = None
     """Instead of `verify` and `rotate`: a rejected or unknown password is rotated before the repair responds."""
+    separate: SeparatePassword[R] | None = None
+    """Instead of `adopt`, `verify`, `rotate` and `served`."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -20,7 +20,7 @@ async def inspect_rotation(context: AttentionContext, view: StorageView, secret_
     rotation = await find(view, f"{FOLDER}/{secret_id}", Rotation)
     if rotation is None:
         return
-    for item in context.check_rotation(_subject(rotation.path), _due(rotation), rotation.problem):
+    for item in context.check_rotation(secret_subject(rotation.path), _due(rotation), rotation.problem):
         secret = decode_secret(await view.get(f"meta/{rotation.path}"))
         if secret is not None and secret.id == secret_id and secret.deleted is None:
             yield item
@@ -33,14 +33,14 @@ async def inspect_secret(context: AttentionContext, view: StorageView, path: str
         return
     if is_near_limit(secret) and (await read_settings(view)).azure_vault:
         detail = f"it has {len(secret.stored_versions()):,} versions; at the limit, writes are rejected"
-        yield Item(_subject(path), Reason.NEAR_LIMIT, detail=detail)
+        yield Item(secret_subject(path), Reason.NEAR_LIMIT, detail=detail)
     version = secret.version(0)
     if version is None or version.attributes.disabled or not version.readable(context.now):
         return
-    items = context.check_expiry(_subject(path), version.attributes.expires)
+    items = context.check_expiry(secret_subject(path), version.attributes.expires)
     # A short-lived version would otherwise be reported as soon as it is written.
     if version.deletion and version.deletion - context.now <= (version.deletion - version.created) / 3:
-        items += context.check_expiry(_subject(path), version.deletion, "delete_version_after deletes its value")
+        items += context.check_expiry(secret_subject(path), version.deletion, "delete_version_after deletes its value")
     for item in items:
         rotation = await load_rotation(view, secret)
         rotates_at = None if rotation is None or rotation.tries else _due(rotation)
@@ -64,7 +64,7 @@ async def index_repaired(open_view: Callable[[str], StorageView], storage_path: 
         await DEADLINES.update(view, path, is_candidate=SECRETS_CHECK.may_report(await view.get(f"meta/{path}")))
 
 
-def _subject(path: str) -> Subject:
+def secret_subject(path: str) -> Subject:
     return Subject.listed(Kind.SECRET, f"metadata/{path}")
 
 
@@ -77,7 +77,7 @@ def _due(rotation: Rotation) -> datetime | None:
 ROTATED_SECRETS = RotatedRecords(
     path=f"{FOLDER}/",
     record_type=Rotation,
-    subject=lambda _secret_id, rotation: _subject(rotation.path),
+    subject=lambda _secret_id, rotation: secret_subject(rotation.path),
     password=lambda rotation: str(rotation.rotated or ""),
     pending=lambda rotation: rotation.version_id,
     rotated_at=lambda rotation: rotation.rotated,

@@ -187,10 +187,11 @@ class Comparison:
     # Passwords
 
     async def _compare_passwords(self, mounts: dict[str, MountRef], removed: set[str]) -> None:
-        known = {
-            path: replace(change, is_uncertain=change.mount.prefix in removed)
-            async for path, change in paced((await self._accounts(self._replaced, mounts)).items())
-        }
+        known = {}
+        async for path, change in paced((await self._accounts(self._replaced, mounts)).items()):
+            known[path] = replace(change, is_uncertain=change.mount.prefix in removed)
+            with self._tolerating_errors():
+                known[path] = await self._with_separate_password(known[path])
         # What an earlier restore left unrepaired is newer than the records of the same state.
         known |= await self._open_changes(self._replaced)
         restored = await self._accounts(self._snapshot, self._restored_mounts)
@@ -202,6 +203,16 @@ class Comparison:
                 await self._compare_password(
                     path, replace(change, newer=change.newer if path in known else None), restored.get(path)
                 )
+
+    async def _with_separate_password(self, change: ChangedPassword) -> ChangedPassword:
+        """Complete the record of an account in the replaced state."""
+        declared = self._plugins.find(change)
+        if declared is None or declared.separate is None:
+            return change
+        record = records.decoded(declared.record_type, change.newer)
+        view = self._replaced().view(change.mount.prefix)
+        completed = await declared.separate.complete(view, change.name, record, self._now)
+        return replace(change, newer=msgspec.msgpack.encode(completed))
 
     async def _compare_password(self, path: str, change: ChangedPassword, restored: ChangedPassword | None) -> None:
         declared = self._plugins.find(change)

@@ -40,7 +40,7 @@ from holdfast.core.plugin.side_effects import NothingDone, SideEffect
 from holdfast.core.recovery.merge.planning import NEW_NAME
 from holdfast.core.recovery.restore.difference_repair import evaluate, listing_context, repair_difference
 from holdfast.core.recovery.restore.differences import delete_difference
-from holdfast.core.recovery.restore.passwords import PasswordRepair
+from holdfast.core.recovery.restore.passwords import PasswordRepair, RunSubrequest
 from holdfast.core.recovery.restore.records import (
     DIFFERENCES,
     FOLDERS,
@@ -74,8 +74,13 @@ class RepairEngine:
     sole_routes = ("", "apply", "dismiss")
 
     def __init__(
-        self, plugins: Declarations, check_side_effects: Callable[[], None], role: Callable[[], ClusterRole]
+        self,
+        plugins: Declarations,
+        check_side_effects: Callable[[], None],
+        role: Callable[[], ClusterRole],
+        run_subrequest: RunSubrequest,
     ) -> None:
+        self._run_subrequest = run_subrequest
         self._role = role
         self._plugins = plugins
         self._check_side_effects = check_side_effects
@@ -184,7 +189,7 @@ class RepairEngine:
 
     async def _repair(self, ctx: HandlerContext, finding_id: str, commit: Commit) -> Sequence[str]:
         """Repair one finding other than a lease, or return a warning."""
-        password = PasswordRepair(self._plugins, ctx, finding_id)
+        password = PasswordRepair(self._plugins, ctx, finding_id, self._run_subrequest)
         path, outcome = await commit(partial(self._begin_repair, password, finding_id))
         if isinstance(outcome, SideEffect):
             self._check_side_effects()

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit
-from holdfast.core.plugin import HandlerContext, records
+from holdfast.core.plugin import HandlerContext, Operation, records
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
+from holdfast.core.plugin.requester import Requester, requester_of
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone, SideEffect, SideEffectContext
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.recovery.restore.records import PREFIX, ChangedPassword, Declarations, fingerprint
@@ -26,6 +30,9 @@ _TIMEOUT_S = 8.0
 
 Failure = HoldfastError | NothingDone
 
+RunSubrequest = Callable[[Scope, Requester, Operation, str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
+"""`ScheduledRequests.run`. The request's own subrequests reach only the root namespace."""
+
 
 class PasswordRepair:
     """One attempt. `begin` runs in a transaction, which may be repeated, and `finish` after that has committed."""
@@ -35,8 +42,11 @@ class PasswordRepair:
     _tenant: Tenant
     _until: Deadline
 
-    def __init__(self, plugins: Declarations, ctx: HandlerContext, finding_id: str) -> None:
+    def __init__(
+        self, plugins: Declarations, ctx: HandlerContext, finding_id: str, run_subrequest: RunSubrequest
+    ) -> None:
         self._plugins = plugins
+        self._run_subrequest = run_subrequest
         self._ctx = ctx
         self._path = f"{PREFIX}/{finding_id}"
         self._logins: dict[bytes, Failure | None] = {}
@@ -49,6 +59,8 @@ class PasswordRepair:
         name = self._change.name
         view = txn.view(self._change.mount.prefix)
         newer = records.decoded(declared.record_type, self._change.newer)
+        if declared.separate is not None:
+            return await self._recover_separate(ctx, txn, newer)
         restored = await self._stored(txn)
         if newer is not None and declared.adopt is not None:
             is_testable = declared.served is not None or declared.verify is not None
@@ -103,7 +115,53 @@ class PasswordRepair:
         self._change = change
         self._declared = declared
         self._tenant = Tenant(place.scope.path, place.path)
-        return replace(self._ctx, make_password=partial(generate_password, txn, place.scope, self._ctx.random_bytes))
+        mount = (await mount_table(txn, place.scope)).by_uuid.get(change.mount.uuid)
+        return replace(
+            self._ctx,
+            options={} if mount is None else mount.options,
+            make_password=partial(generate_password, txn, place.scope, self._ctx.random_bytes),
+            elsewhere=partial(self._run_subrequest, place.scope, requester_of(self._ctx)),
+        )
+
+    async def _recover_separate(self, ctx: HandlerContext, txn: Transaction, newer: Any) -> str:
+        """Serve the first newer password that is not rejected. Without one, test the restored password."""
+        separate = self._declared.separate
+        assert separate is not None
+        view = txn.view(self._change.mount.prefix)
+        candidates = () if newer is None else separate.list_candidates(newer) or ()
+        untested = None
+        for candidate in candidates:
+            before = txn.savepoint()
+            if not await separate.adopt(ctx, view, self._change.name, newer, candidate):
+                untested = self._change.newer
+            failure = await self._test_separate(ctx, txn)
+            if not isinstance(failure, LoginRejected):
+                return await self._conclude(txn, failure, "the newer password is stored", newer=self._change.newer)
+            txn.roll_back(before)
+        if await self._stored(txn) is None:
+            txn.delete(self._path)
+            return "it has no newer password that works, so its rotation is not added again: test the account yourself"
+        failure = await self._test_separate(ctx, txn)
+        if isinstance(failure, LoginRejected):
+            await self._keep_open(txn, newer=untested)
+            return (
+                "the server rejects its password: write one that works to the secret, for example from the safety copy"
+                " with `holdfast kv restore`, and repeat the command"
+            )
+        if failure is None and candidates:  # the server was restored too, and accepts a retired password
+            await separate.start_rotation(ctx, view, self._change.name)
+        return await self._conclude(txn, failure, "the restored password is served", newer=self._change.newer)
+
+    async def _test_separate(self, ctx: HandlerContext, txn: Transaction) -> Failure | None:
+        """Like `_test_login`, but raise a failure that may be temporary."""
+        separate = self._declared.separate
+        assert separate is not None
+        view = txn.view(self._change.mount.prefix)
+        stored = await separate.complete(view, self._change.name, await self._stored(txn), ctx.now)
+        failure = await self._log_in_once(msgspec.msgpack.encode(stored), partial(separate.log_in, ctx, view, stored))
+        if failure is not None and _cause(failure).retryable:
+            raise failure
+        return failure
 
     async def _confirm_or_rotate(
         self, ctx: HandlerContext, txn: Transaction, restored: Any, newer: Any
@@ -148,12 +206,17 @@ class PasswordRepair:
             )
         return await self._conclude(txn, failure, "it was rotated")
 
-    async def _conclude(self, txn: Transaction, failure: Failure | None, done: str) -> str:
-        """End the finding after a successful login. Otherwise the next attempt tests the stored password again."""
+    async def _conclude(
+        self, txn: Transaction, failure: Failure | None, done: str, *, newer: bytes | None = None
+    ) -> str:
+        """End the finding after a successful login. Otherwise the next attempt tests the stored password again.
+
+        newer: what the finding keeps of a separate password, which the stored record lacks.
+        """
         if failure is None:
             txn.delete(self._path)
             return ""
-        await self._keep_open(txn, newer=await txn.get(self._change.path))
+        await self._keep_open(txn, newer=newer if self._declared.separate else await txn.get(self._change.path))
         return (
             f"{done}, but its login cannot be tested ({_cause(failure).message}): test it yourself, then dismiss the"
             " finding or rotate the password"
@@ -163,12 +226,14 @@ class PasswordRepair:
         """Log in with the stored password."""
         assert self._declared.served is not None
         stored = await self._stored(txn)
-        key = fingerprint(self._declared, stored)
+        log_in = partial(self._declared.served.log_in, self._ctx, txn.view(self._change.mount.prefix), stored)
+        return await self._log_in_once(fingerprint(self._declared, stored), log_in)
+
+    async def _log_in_once(self, key: bytes, log_in: Callable[[Deadline], Awaitable[None]]) -> Failure | None:
         if key not in self._logins:
-            view = txn.view(self._change.mount.prefix)
             try:
                 async with self._calling():
-                    await self._declared.served.log_in(self._ctx, view, stored, Deadline(_TIMEOUT_S))
+                    await log_in(Deadline(_TIMEOUT_S))
                 self._logins[key] = None
             except (Sealed, Fatal):
                 raise

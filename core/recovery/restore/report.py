@@ -48,6 +48,10 @@ _CHANGED_REMOVAL_DETAIL = (
     "a restore lost settings that its removal may need: check in the external systems that its credentials were"
     " revoked, including those of performance secondaries"
 )
+_NOT_KEPT_DETAIL = (
+    "it was rotated after the snapshot, and only the safety copy has that value: for a KV secret, run `holdfast kv"
+    " restore -snapshot=SAFETY_COPY_FILE` with the time of the restore as -at, and dismiss the finding"
+)
 _COMMAND = "`holdfast operator raft snapshot repair`"
 
 
@@ -165,15 +169,18 @@ async def _choose_action(plugins: Declarations, txn: Transaction, change: Change
         detail = "it was deleted or replaced after the snapshot, so its password may be outdated"
         if declared.rotate is not None or declared.served is not None:
             return Action.ROTATE, "it was deleted, replaced or reset after the snapshot, so its password is unknown"
-        return (Action.VERIFY, detail) if declared.verify else (Action.MANUAL, f"{detail}: test or replace it")
-    if declared.adopt is None:
-        return Action.MANUAL, "it was rotated after the snapshot: restore it from the safety copy, or rotate it"
+        if declared.verify is not None or declared.separate is not None:
+            return Action.VERIFY, detail
+        return Action.MANUAL, f"{detail}: test or replace it"
+    newer = records.decoded(declared.record_type, change.newer)
+    if declared.adopt is None and (declared.separate is None or declared.separate.list_candidates(newer) is None):
+        return Action.MANUAL, _NOT_KEPT_DETAIL
     stored = None if change.restored is None else await records.find(txn, change.path, declared.record_type)
     if stored is None:
         if await change.mount.find_path(txn) is None:
             return mount_is_missing
-        return Action.RECREATE, "it was created after the snapshot"
-    newer = records.decoded(declared.record_type, change.newer)
+        created = "it" if declared.separate is None else "its rotation"
+        return Action.RECREATE, f"{created} was created after the snapshot"
     if declared.account(stored) != declared.account(newer):
         return Action.MANUAL, f"it used another account after the snapshot: {reset}"
     if declared.verify is None and fingerprint(declared, newer) == change.restored:

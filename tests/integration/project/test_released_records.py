@@ -28,7 +28,11 @@ GATED: dict[str, str] = {
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
-SEPARATE: dict[str, str] = {}
+SEPARATE: dict[str, str] = {
+    "engines.kv.rotation.after_restore:RotationWithValues": (
+        "inside a finding at local/restore/password/, which the release reads as a `Rotation` and lists as manual"
+    ),
+}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
