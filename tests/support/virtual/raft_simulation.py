@@ -83,7 +83,8 @@ class SimulationRun:
         self._grace_s = grace_s or (LONG_GRACE_S if seed % 7 == 6 else GRACE_S)
         self.seconds = LONG_SECONDS if seed % 50 == 9 else SECONDS
         joins = seed % 4 == 3
-        initial = "abcde" if seed % 4 == 1 else "abc"
+        resizes = seed % 8 == 7
+        initial = "a" if resizes else "abcde" if seed % 4 == 1 else "abc"
         self.fronts: dict[str, Front] = {}
         self.world = World(
             seed,
@@ -100,7 +101,7 @@ class SimulationRun:
         self.world.network.distance_s = DISTANCES_S[seed % len(DISTANCES_S)]
         self.clients = Clients(self.world, self.fronts)
         self.faults = Faults(
-            self.world, self.fronts, self.clients, members_change=joins, lasting=self.seconds > SECONDS
+            self.world, self.fronts, self.clients, members_change=joins, resizes=resizes, lasting=self.seconds > SECONDS
         )
         self.filling = Filling(self.world, self.fronts) if seed % 6 == 4 else None
         self.world.after(0.0, self._unseal)

@@ -16,6 +16,7 @@ from support.virtual.sim.clients import REGISTERS, Clients
 from support.virtual.sim.front import Front
 from support.virtual.sim.network import Chance
 
+from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.restore import Restoration
 from holdfast.proto.errors import AlreadyExists, Fatal, HoldfastError
 
@@ -35,6 +36,7 @@ class Faults:
         clients: Clients,
         *,
         members_change: bool,
+        resizes: bool = False,
         lasting: bool = False,
     ) -> None:
         self._world = world
@@ -43,9 +45,11 @@ class Faults:
         self._clients = clients
         self.active = False
         self.restores: list[Restore] = []
+        self._is_growing = True
         weights = {
             **_FAULTS,
             **(_MEMBER_FAULTS if members_change else {}),
+            **(_RESIZING_FAULTS if resizes else {}),
             **(_LASTING_FAULTS if lasting else {}),
         }
         kinds = [kind for kind in weights if kind in _ALWAYS or self._random.random() < 0.7]
@@ -335,6 +339,54 @@ class Faults:
         except HoldfastError:
             self._count("member change refused")
 
+    def resize(self) -> None:
+        """Take a step from one member towards three, or back. A removed member may be stopped or paused first."""
+        leader = self._world.leader()
+        if leader is None:
+            return
+        current = leader.machine.log.configurations.current
+        if len(current.members) == 1:
+            self._is_growing = True
+        elif len(current.voters) >= 3 or len(current.members) == len(self._world.pool):
+            self._is_growing = False
+        if self._is_growing:
+            joins = self._random.choice([node_id for node_id in self._world.pool if current.member(node_id) is None])
+            self._world.guard(leader, lambda: self._grow(leader, joins))
+        else:
+            gone = self._random.choice(current.members).node_id
+            if gone != leader.node_id and gone in self._world.processes:
+                self._random.choice([self._stop_for_removal, self._pause_for_removal, lambda _node_id: None])(gone)
+            self._world.guard(leader, lambda: self._shrink(leader, gone))
+
+    def _stop_for_removal(self, node_id: str) -> None:
+        self._count("stopped for its removal", node_id)
+        self._world.crash(node_id)
+        self._world.after(self._random.random(), lambda: self._start(node_id))
+
+    def _pause_for_removal(self, node_id: str) -> None:
+        self._count("paused for its removal", node_id)
+        self._world.pause(node_id, 2.0 * self._random.random())
+
+    def _grow(self, leader: Process, node_id: str) -> None:
+        current = leader.machine.log.configurations.current
+        if current.member(node_id) is None and self._try_change(leader, self._world.add_member(node_id)):
+            self._count("growth of a single node" if len(current.members) == 1 else "member added", node_id)
+
+    def _shrink(self, leader: Process, node_id: str) -> None:
+        remaining = leader.machine.log.configurations.current.without(node_id)
+        if remaining.voters and self._try_change(leader, lambda _configuration: remaining):
+            self._count("shrinking to a single node" if len(remaining.members) == 1 else "member removed", node_id)
+
+    def _try_change(self, leader: Process, change: Callable[[Configuration], Configuration]) -> bool:
+        try:
+            leader.machine.change_members(change, lambda _: None)
+        except Fatal:
+            raise
+        except HoldfastError:
+            self._count("member change refused")
+            return False
+        return True
+
     def restore(self) -> None:
         """An operator restores a snapshot file, which some members do not have yet."""
         leader = self._world.leader()
@@ -410,6 +462,16 @@ _FAULTS: dict[Fault, int] = {
     Faults.restore: 1,
 }
 _MEMBER_FAULTS: dict[Fault, int] = {Faults.change_members: 5}
+_RESIZING_FAULTS: dict[Fault, int] = {Faults.change_members: 1, Faults.resize: 30, Faults.copied_machines: 0}
+"""A clone of a single voter is a second cluster, which the checks do not expect."""
 _LASTING_FAULTS: dict[Fault, int] = {Faults.stuck_disk: 3}
-_ALWAYS = (Faults.stuck_disk, Faults.start, Faults.heal, Faults.good_network, Faults.slow_disks, Faults.change_members)
+_ALWAYS = (
+    Faults.stuck_disk,
+    Faults.start,
+    Faults.heal,
+    Faults.good_network,
+    Faults.slow_disks,
+    Faults.change_members,
+    Faults.resize,
+)
 """Without these, a cluster never recovers."""

@@ -25,7 +25,8 @@ EXPECTED = (
     "sealed: stood still", "slow audit", "snapshot installed", "stale read answered", "state restored",
     "stopped by a failed sync", "sync failed", "unsealed", "write acknowledged", "write conflicted",
     "write sent again", "fault: slow leader", "commit in a pipeline", "transfer from a slow disk",
-    "read after a long pause",
+    "read after a long pause", "fault: growth of a single node", "fault: shrinking to a single node",
+    "fault: stopped for its removal", "fault: paused for its removal",
 )  # fmt: skip
 """The trace counters that must be nonzero: every fault, and every event that a check depends on."""
 
