@@ -13,7 +13,7 @@ from pathlib import Path
 from unittest import mock
 
 from support.virtual.replication_sim.cluster import Cluster
-from support.virtual.replication_sim.environment import CLUSTER_NAME, Trace, Violation
+from support.virtual.replication_sim.environment import Trace, Violation
 from support.virtual.replication_sim.runner import Result, simulate
 from support.virtual.replication_sim.world import BaseWorld
 
@@ -44,8 +44,6 @@ class StallWorld(BaseWorld):
         self.token = ""
         self.acknowledged: list[str] = []
         """The paths of the secrets that were written."""
-        self._waiting: dict[str, list[asyncio.Handle]] = {}
-        """The callbacks of each paused node."""
 
     async def start(self) -> None:
         """Start, initialize and unseal the nodes."""
@@ -97,26 +95,6 @@ class StallWorld(BaseWorld):
         except HoldfastError as error:
             return error.message
         return node.running_node().health.node.monitor.summarize().reason_code
-
-    @contextmanager
-    def pausable(self) -> Iterator[None]:
-        """Let `pause` hold back every callback of a node's process: its timers, messages and tasks."""
-        run = asyncio.Handle._run
-
-        def run_or_hold(handle: asyncio.Handle) -> None:
-            if (waiting := self._waiting.get(handle._context.get(CLUSTER_NAME, ""))) is None:
-                run(handle)
-            else:
-                waiting.append(handle)
-
-        with mock.patch.object(asyncio.Handle, "_run", run_or_hold):
-            yield
-
-    def suspend(self, node: Cluster) -> None:
-        self._waiting.setdefault(node.name, [])
-
-    def resume(self, node: Cluster) -> None:
-        asyncio.get_running_loop()._ready.extend(self._waiting.pop(node.name, ()))
 
     async def pause(self, node: Cluster, seconds: float) -> None:
         self.suspend(node)

@@ -26,6 +26,15 @@ def isolate_cluster(world: BaseWorld, cluster: Cluster) -> None:
     world.network.cut |= {frozenset((cluster.name, other.name)) for other in world.clusters}
 
 
+def pause_cluster(world: BaseWorld, cluster: Cluster) -> None:
+    """Pause a cluster for some seconds, within `world.pausable`. Requests and calls to it wait until it resumes."""
+    seconds = world.rng.choice([3, 20])
+    world.trace.add(f"  {cluster} is paused for {seconds} s")
+    world.counts["paused primary"] += 1
+    world.suspend(cluster)
+    asyncio.get_running_loop().call_later(seconds, world.resume, cluster)
+
+
 async def start_cluster(world: BaseWorld, cluster: Cluster) -> None:
     """Start and unseal a cluster, as far as that is needed."""
     if not cluster.unsealed:

@@ -57,7 +57,8 @@ def run_seed(seed: int) -> Result:
 
 async def _run(world: World) -> None:
     await set_up(world)
-    await _take_steps(world)
+    with world.pausable():
+        await _take_steps(world)
     world.trace.add("final recovery")
     await recovery.recover(world)
 

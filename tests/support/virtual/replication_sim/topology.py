@@ -16,6 +16,7 @@ from support.virtual.replication_sim.faults import (
     crash_cluster,
     interference,
     isolate_cluster,
+    pause_cluster,
     start_cluster,
 )
 from support.virtual.replication_sim.model import State, allows, to_state
@@ -163,9 +164,11 @@ async def promote(world: World) -> None:
     """Promote a secondary, usually after its primary is lost, and preferably one that is receiving a copy."""
     copying = [cluster for cluster in world.clusters if cluster.copying]
     cluster = world.pick(lambda cluster: cluster in copying if copying else not cluster.is_primary)
-    upstream, disaster = cluster.upstream, world.rng.choice(["crash", "cut", "cut", "none"])
+    upstream, disaster = cluster.upstream, world.rng.choice(["crash", "pause", "cut", "cut", "none"])
     if upstream is not None and disaster == "crash":
         crash_cluster(world, upstream)
+    elif upstream is not None and disaster == "pause":
+        pause_cluster(world, upstream)
     elif upstream is not None and disaster == "cut":
         isolate_cluster(world, upstream)
     await promote_cluster(world, cluster)

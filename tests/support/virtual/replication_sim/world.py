@@ -6,14 +6,16 @@ import asyncio
 import itertools
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 from support.virtual.replication_sim.cluster import Cluster
 from support.virtual.replication_sim.database import Database
-from support.virtual.replication_sim.environment import Trace, Violation
+from support.virtual.replication_sim.environment import CLUSTER_NAME, Trace, Violation
 from support.virtual.replication_sim.model import History, Model, State, Value
 from support.virtual.replication_sim.network import LATENCY_S_MAX, Network
 
@@ -85,6 +87,8 @@ class BaseWorld:
         ]
         self.counts: Counter[str] = Counter()
         self._numbers = itertools.count(1)
+        self._waiting: dict[str, list[asyncio.Handle]] = {}
+        """The callbacks of each paused node."""
 
     def pick(self, condition: Callable[[Cluster], object]) -> Cluster:
         """Return a random cluster that meets a condition. Raises NotApplicable."""
@@ -108,6 +112,41 @@ class BaseWorld:
                 return False
             await asyncio.sleep(0.25)
         return True
+
+    @contextmanager
+    def pausable(self) -> Iterator[None]:
+        """Let `suspend` hold back every callback of a node's process: its timers, messages and tasks.
+
+        Every node resumes at the end of the block.
+        """
+        run = asyncio.Handle._run
+
+        def run_or_hold(handle: asyncio.Handle) -> None:
+            if (waiting := self._waiting.get(handle._context.get(CLUSTER_NAME, ""))) is None:
+                run(handle)
+            else:
+                waiting.append(handle)
+
+        with mock.patch.object(asyncio.Handle, "_run", run_or_hold):
+            try:
+                yield
+            finally:
+                for node in self.clusters:
+                    self.resume(node)
+
+    def suspend(self, node: Cluster) -> None:
+        self._waiting.setdefault(node.name, [])
+
+    def resume(self, node: Cluster) -> None:
+        asyncio.get_running_loop()._ready.extend(self._waiting.pop(node.name, ()))
+
+    @contextmanager
+    def paused(self, nodes: Sequence[Cluster]) -> Iterator[None]:
+        """Pause the nodes' processes until the end of the block. A request to one of them waits until then."""
+        with self.pausable():
+            for node in nodes:
+                self.suspend(node)
+            yield
 
     def raise_violations(self) -> None:
         if self.trace.violations:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from support.virtual.replication_sim.cluster import Cluster
-from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster
+from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster, pause_cluster
 from support.virtual.replication_sim.mistakes import commands
 from support.virtual.replication_sim.mistakes.commands import (
     UNSENT,
@@ -46,7 +46,7 @@ async def _draw_secondary_token(world: MistakesWorld, cluster: Cluster, mode: Mo
 async def promote(world: MistakesWorld, cluster: Cluster) -> Command:
     """Promote, often because the primary is lost. A revoked secondary enters a drill unless the operator declines."""
     if (primary := cluster.upstream) not in (None, cluster) and world.chance(0.4):
-        world.rng.choice([crash_cluster, isolate_cluster])(world, primary)
+        world.rng.choice([crash_cluster, isolate_cluster, pause_cluster])(world, primary)
     return on_secondary(cluster, "promote", force=world.chance(0.5), **world.rng.choice([{}, {"drill": False}]))
 
 

@@ -34,7 +34,8 @@ def run_seed(seed: int) -> Result:
 
 async def _run(world: MistakesWorld) -> None:
     await _set_up(world)
-    await _take_steps(world)
+    with world.pausable():
+        await _take_steps(world)
     world.trace.add("final recovery")
     await procedure.recover(world)
 
@@ -161,7 +162,7 @@ async def rebuild(world: MistakesWorld) -> None:
 
 async def lose_primary(world: MistakesWorld) -> None:
     cluster = world.pick(lambda one: one.node is not None and one.is_primary)
-    world.rng.choice([faults.crash_cluster, faults.isolate_cluster])(world, cluster)
+    world.rng.choice([faults.crash_cluster, faults.isolate_cluster, faults.pause_cluster])(world, cluster)
 
 
 async def save_snapshot(world: MistakesWorld) -> None:
