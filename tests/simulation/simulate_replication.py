@@ -32,6 +32,7 @@ SCENARIOS = {
     "ledger": "ledger_sim.run",
     "races": "races.run",
     "stalls": "stall_simulation",
+    "members": "members_sim.run",
     "handovers": "handover_simulation",
     "credentials": "credentials_sim.run",
 }

@@ -68,6 +68,11 @@ GENERATED = {
         f"{_SIMULATE_REPLICATION} --scenario stalls $SEEDS",
         {"SEEDS": 200},
     ),
+    "simulate-members": GeneratedTest(
+        "simulate a cluster that grows and shrinks, and nodes that return from old disk images and from pauses",
+        f"{_SIMULATE_REPLICATION} --scenario members $SEEDS",
+        {"SEEDS": 500},
+    ),
     "simulate-handovers": GeneratedTest(
         "simulate every pair of impairments on two of three nodes, also with the last release",
         f"{_SIMULATE_REPLICATION} --scenario handovers $SEEDS",

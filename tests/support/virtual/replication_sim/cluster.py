@@ -69,6 +69,7 @@ class Cluster:
     """Starts and crashes a node, sends requests to it, and shows its replication state.
 
     members: the nodes of the cluster. If there are several, each is an instance of this class.
+    joins: whether the node is configured without initial members, and so waits to be added.
     engines: the plugins that the node loads. With fewer, it starts faster.
     probes_readiness: whether the readiness probes run. Otherwise they count as passed, to save CPU time.
     clock_error_s: how far the node's wall clock is ahead.
@@ -82,6 +83,7 @@ class Cluster:
     ) -> None:
         self.name = name
         self.members: tuple[str, ...] = (name,)
+        self.joins = False
         self.engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: database})))
         self.probes_readiness = False
         self.raft_timing: Callable[[NodeConfig], Timing] = _choose_raft_timing
@@ -142,7 +144,7 @@ class Cluster:
         tls, address = create_certificates(self.members[0]), f"{self.name}:8200"
         members = tuple(
             InitialMember(node_id=name, cluster_address=f"{name}:8200", api_address=f"{name}:8200")
-            for name in self.members
+            for name in (() if self.joins else self.members)
         )
         config = NodeConfig(
             node_id=self.name,
