@@ -272,7 +272,8 @@ class NotificationsEngine:
         subscription = await _get(ctx, tree)
         await check_activated(tree)
         self._check_side_effects()
-        error = await ctx.compute(self._post_test, subscription, await _load_destinations(tree))
+        hashable = replace(subscription, login=None)  # a login's metadata is a dict, and sending does not need it
+        error = await ctx.compute(self._post_test, hashable, await _load_destinations(tree))
         return Response(data={"delivered": not error, "error": error})
 
     def _post_test(self, subscription: Subscription, allowed: Destinations) -> str:
