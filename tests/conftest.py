@@ -25,6 +25,7 @@ pytest_plugins = [
     "support.pytest_plugins.no_clouds",
     "support.pytest_plugins.isolation",
     "support.pytest_plugins.modes",
+    "support.pytest_plugins.root_tokens",
     "tiers.durations",
     "tiers.selection",
 ]

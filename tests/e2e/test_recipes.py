@@ -1,4 +1,4 @@
-"""Runs every block of docs/recipes as printed, as an administrator of a node in Vault mode, and checks the result."""
+"""Runs every block of docs/recipes as printed, with the page's login on a node in Vault mode, and checks the result."""
 
 import contextlib
 import json
@@ -20,12 +20,15 @@ import pytest
 import requests
 import yaml
 from dotenv import dotenv_values
+from support.fakes.github_runner import JobLog
 from support.fakes.issuer import Issuer, issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.inputs.client_certificates import Authority
 from support.manual.administrator import expire_login, log_in
+from support.manual.logins import TEAM, as_root, log_in_reader
 from support.manual.page_shell import PageShell
 from support.manual.recipes import RECIPES, Recipe
+from support.manual.values import KEY, PASSWORD
 from support.processes.running import Running, configured, eventually, own_cluster, reset_cluster
 from support.pytest_plugins.prerequisites import ROOT, require
 from support.servers.oidc_provider import CLIENT_SECRET, followed, oidc_provider
@@ -36,7 +39,6 @@ from holdfast.client.local import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.vault_mode(True), pytest.mark.requires("curl", "jq")]
 
-PASSWORD = "correct-horse"
 SECRET = "secret/data/shop/db"
 TESTED_ELSEWHERE = {"docker": "tests/pods"}
 """The recipes that need another environment, with the directory of their tests."""
@@ -68,7 +70,7 @@ def recipe(request: pytest.FixtureRequest, running: Running, root: Client, tmp_p
         "HOME": str(tmp_path),
         "HOLDFAST_ADDR": address,
         "HOLDFAST_CACERT": str(running.cluster.ca_file),
-        "HOLDFAST_TOKEN": log_in(running),
+        "HOLDFAST_TOKEN": log_in_reader(running, f"recipes/{request.param}"),
         "CURL_CA_BUNDLE": str(running.cluster.ca_file),
     }
     recipe = Recipe(request.param, PageShell(tmp_path, f"https://{address}", environment))
@@ -128,16 +130,16 @@ def test_static_role_replaces_the_password_in_postgresql(recipe: Recipe, root: C
     with postgres(tls=True) as server:
         server.sql("CREATE ROLE shop LOGIN PASSWORD 'old-password'")
         server.sql(recipe.block("CREATE ROLE"))
-        server.sql("ALTER ROLE holdfast PASSWORD 'initial-password'")
+        server.sql(f"ALTER ROLE holdfast PASSWORD $text${PASSWORD}$text$")
         (recipe.shell.home / "postgres-ca.pem").write_text(server.certificates.read("ca.crt"))
         recipe.replacements["db.example.com:5432"] = f"127.0.0.1:{server.port}"
         recipe.replacements["-h db.example.com"] = f"-h 127.0.0.1 -p {server.port}"
-        first = re.findall(r"(?m)^password +(\S+)", recipe.run("static-roles", stdin="initial-password"))[0]
+        first = re.findall(r"(?m)^password +(\S+)", recipe.run("static-roles", stdin=PASSWORD))[0]
         assert "shop" in recipe.run("psql").split()
         with server.connect("shop", first) as session:
             recipe.run("rotate-role", "rotate-root")
             session.execute("SELECT 1")
-        for user, password in (("shop", "old-password"), ("shop", first), ("holdfast", "initial-password")):
+        for user, password in (("shop", "old-password"), ("shop", first), ("holdfast", PASSWORD)):
             with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
                 server.connect(user, password)
         root.logical.write("database/rotate-role/shop")
@@ -152,7 +154,7 @@ def sign(platform: Issuer, claims: Mapping[str, str]) -> str:
 
 def prepare_deployment(recipe: Recipe, root: Client) -> Path:
     """Return the file in which the deployment records its secret."""
-    root.kv.put("shop/deploy", {"api_key": "s3cr3t"})
+    root.kv.put("shop/deploy", {"api_key": KEY})
     write_program(recipe.shell.home / "deploy.sh", 'printf %s "$API_KEY" > deployed')
     return recipe.shell.home / "deployed"
 
@@ -188,8 +190,12 @@ def test_github_workflow_reads_the_secret_only_for_a_push_to_main(recipe: Recipe
             recipe.shell.run("bash -eo pipefail || exit 9", stdin=script, exit_code=9)
             assert not deployed.exists()
         other = {}
-        assert recipe.shell.run(script) == "::add-mask::s3cr3t\n"
-    assert deployed.read_text() == "s3cr3t"
+        for value in (KEY, PASSWORD):
+            root.kv.put("shop/deploy", {"api_key": value})
+            log = JobLog()
+            assert log.write(recipe.shell.run(f"exec 2>&1\n{script}")) == []
+            assert deployed.read_bytes() == value.encode()
+            assert {line.strip() for line in log.write(value)} <= {"***", ""}, "a later step prints the secret"
 
 
 @page("gitlab-ci")
@@ -212,8 +218,8 @@ def test_gitlab_job_reads_the_secret_only_on_the_protected_branch(recipe: Recipe
             recipe.shell.run("bash || exit 9", stdin=script, exit_code=9)
             assert not deployed.exists()
         recipe.shell.environment[variable] = sign(gitlab, main)
-        assert recipe.shell.run(script) == ""
-    assert deployed.read_text() == "s3cr3t"
+        assert recipe.shell.run(f"exec 2>&1\n{script}") == ""
+    assert deployed.read_bytes() == KEY.encode()
 
 
 @page("single-sign-on")
@@ -221,7 +227,7 @@ def test_single_sign_on_grants_the_group_policy_until_removal(recipe: Recipe, ro
     home = recipe.shell.home
     add_user(root)
     enable_audit(root, home)
-    root.logical.write("sys/policies/acl/team-shop", {"policy": f'path "{SECRET}" {{ capabilities = ["read"] }}'})
+    root.logical.write("sys/policies/acl/team-shop", {"policy": TEAM["team-shop"]})
     write_program(home / "browser", 'printf %s "$1" > opening && mv opening opened')
     recipe.shell.environment["BROWSER"] = str(home / "browser")
     (port,) = free_ports(1)
@@ -262,7 +268,7 @@ def test_added_user_logs_in_and_recovers_from_a_lockout(recipe: Recipe, root: Cl
 @page("remove-a-user")
 def test_removed_user_keeps_no_token_and_no_database_user(recipe: Recipe, root: Client, running: Running) -> None:
     enable_audit(root, recipe.shell.home)
-    add_user(root, policies="administrator")
+    add_user(root, policies="admin")
     add_user(root, "anna")
     colleague = log_in_user(root, "anna")["client_token"]
     session = log_in_user(root, "ANN")["client_token"]
@@ -299,7 +305,7 @@ def test_removal_ends_batch_tokens_and_what_orphans_created(recipe: Recipe, root
             return client.logical.write("auth/token/create", options).auth
 
     enable_audit(root, recipe.shell.home)
-    add_user(root, policies="administrator")
+    add_user(root, policies="admin")
     session = log_in_user(root)["client_token"]
     root.logical.write("auth/userpass/users/ann", {"token_type": "batch"})
     batch_login = log_in_user(root)["client_token"]
@@ -350,8 +356,9 @@ def test_administrator_replaces_the_root_token(recipe: Recipe, root: Client, run
     with running.client(token=initial) as creator:
         application = creator.logical.write("auth/token/create", {"policies": "default"}).auth["client_token"]
     recipe.shell.environment["HOLDFAST_TOKEN"] = initial
-    recipe.run("policy write", stdin=PASSWORD)
-    assert "admin" in recipe.run_at_prompt("unset", PASSWORD).split()
+    with as_root("recipes/create-an-administrator", initial):
+        recipe.run("policy write", stdin=PASSWORD)
+        assert "admin" in recipe.run_at_prompt("unset", PASSWORD).split()
     del recipe.shell.environment["HOLDFAST_TOKEN"]
     recipe.run_at_prompt("token revoke", initial)
     assert status(running, initial, "sys/audit") == 403
@@ -379,13 +386,15 @@ def test_team_reaches_only_its_folder(recipe: Recipe, root: Client, running: Run
 @page("private-folder")
 def test_user_reaches_only_their_own_folder(recipe: Recipe, root: Client, running: Running) -> None:
     add_user(root)
-    add_user(root, "anna", "personal")
+    add_user(root, "anna", "personal,team-shop")
+    root.logical.write("sys/policies/acl/team-shop", {"policy": TEAM["team-shop"]})
     recipe.run("policy write")
     ann, anna = (log_in_user(root, name)["client_token"] for name in ("ANN", "anna"))
     recipe.shell.environment["HOLDFAST_TOKEN"] = ann
     assert "github" in recipe.run("kv put").split()
     assert [status(running, token, "secret/data/users/ann/github") for token in (ann, anna)] == [200, 403]
     assert status(running, anna, "secret/data/users/anna/github", "POST", {"data": {}}) == 200
+    assert status(running, anna) == 200
     assert status(running, ann, "secret/data/users/anna/github") == 403
     assert status(running, ann, "secret/metadata/users", "LIST") == 403
 
@@ -449,9 +458,11 @@ def test_nginx_presents_each_renewed_certificate(recipe: Recipe, running: Runnin
 @page("environment-variables")
 def test_application_gets_variables_and_restarts_on_a_change(recipe: Recipe, root: Client) -> None:
     home = recipe.shell.home
-    (home / ".env").write_text("API_KEY='two words'\nport=80\n")
-    write_program(home / "app", 'echo "$API_KEY,$PORT,$STRIPE_KEY"')
+    key = re.sub("[$`\r]", "", PASSWORD + KEY)  # readers of .env files disagree on these, and the commands say so
+    (home / ".env").write_text(f"API_KEY='two words'\nport=80\nKEY={json.dumps(key)}\n")
+    write_program(home / "app", 'echo "$API_KEY,$PORT,$STRIPE_KEY"; printf %s "$KEY" >> received')
     assert recipe.run("@.env", "STRIPE_KEY", "-export").splitlines()[-2:] == ["two words,80,", ",,two words"]
+    assert (home / "received").read_bytes() == key.encode()
     assert dotenv_values(home / "exported.env") == dotenv_values(home / ".env")
     assert (home / "exported.env").stat().st_mode & 0o777 == 0o600
     write_program(home / "app", 'echo "$API_KEY"; [ "$API_KEY" = changed ] || { touch started; exec sleep 200; }')
@@ -482,10 +493,11 @@ def test_unseal_keys_replace_a_lost_root_token(recipe: Recipe, root: Client, run
     (otp,) = re.findall(r"(?m)^OTP +(\S+)$", recipe.run("-init"))
     shown = [recipe.run_at_prompt("generate-root\n", key) for key in running.shares[:3]]
     (recipe.replacements["ENCODED"],) = re.findall(r"Encoded Token: (\S+)", shown[-1])
-    recipe.shell.environment["HOLDFAST_TOKEN"] = recipe.run_at_prompt("-decode", otp).split()[-1]
-    assert re.search(rf"{lost['accessor']}\) +allowed +root", recipe.run("who-can"))
-    recipe.replacements["ACCESSOR"] = lost["accessor"]
-    recipe.run("token revoke")
+    with as_root("recipes/lost-root-token", recipe.run_at_prompt("-decode", otp).split()[-1]) as token:
+        recipe.shell.environment["HOLDFAST_TOKEN"] = token
+        assert re.search(rf"{lost['accessor']}\) +allowed +root", recipe.run("who-can"))
+        recipe.replacements["ACCESSOR"] = lost["accessor"]
+        recipe.run("token revoke")
     assert status(running, lost["client_token"], "sys/audit") == 403
 
 
@@ -505,22 +517,22 @@ def test_printed_policy_resolves_a_denial(recipe: Recipe, root: Client, running:
 @page("undo-a-change")
 @pytest.mark.exhaustive
 def test_overwritten_and_deleted_secret_returns(recipe: Recipe, root: Client) -> None:
-    for password in ("good", "mistake"):
+    for password in (KEY, "mistake"):
         root.kv.put("shop/db", {"password": password})
     recipe.run("rollback")
     root.logical.delete(SECRET)
     recipe.run("undelete")
-    assert root.kv.get("shop/db").data == {"password": "good"}
+    assert root.kv.get("shop/db").data == {"password": KEY}
     recipe.replacements["1h ago"] = recipe.shell.run("date -u +%Y-%m-%dT%H:%M:%S.%NZ").strip()
     root.kv.put("shop/db", {"password": "mistake"})
     recipe.run("-preview", "-recursive -at")
-    assert root.kv.get("shop/db").data == {"password": "good"}
+    assert root.kv.get("shop/db").data == {"password": KEY}
 
 
 @page("list-all-secrets")
 @pytest.mark.exhaustive
 def test_secrets_are_listed_at_every_depth(recipe: Recipe, root: Client) -> None:
-    stored = {"top": {"key": "1"}, "shop/eu/db": {"key": "2"}}
+    stored = {"top": {"key": PASSWORD}, "shop/eu/db": {"key": KEY}}
     for path, data in stored.items():
         root.kv.put(path, data)
     listed = recipe.run("-recursive")
@@ -541,19 +553,22 @@ def test_stored_files_return_unchanged(recipe: Recipe) -> None:
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=shop -keyout server.key -out server.crt\n"
         "openssl pkcs12 -export -in server.crt -inkey server.key -passout pass: -out keystore.p12"
     )
+    with (recipe.shell.home / "server.key").open("a") as file:
+        file.write(KEY)
     recipe.run("@server.crt", "-binary")
     recipe.shell.run("cmp server.key copy.key; cmp keystore.p12 copy.p12")
 
 
 @page("share-a-secret-once")
 @pytest.mark.exhaustive
-def test_wrapped_secret_is_readable_once_without_an_account(recipe: Recipe, root: Client) -> None:
+def test_wrapped_secret_is_readable_once_without_an_account(recipe: Recipe, root: Client, running: Running) -> None:
     root.kv.put("shop/db", {"password": "stored-password"})
     wrapped = {
-        "typed-password": recipe.run("sys/wrapping/wrap", stdin="typed-password"),
+        PASSWORD: recipe.run("sys/wrapping/wrap", stdin=PASSWORD),
         "stored-password": re.findall(r"wrapping_token +(\S+)", recipe.run("kv get"))[0],
     }
     withdrawn = dict(re.findall(r"(?m)^(wrapping_\w+) +(\S+)", recipe.run("kv get")))
+    recipe.shell.environment["HOLDFAST_TOKEN"] = log_in(running)
     recipe.shell.run(f"holdfast token revoke -accessor={withdrawn['wrapping_accessor']}")
     del recipe.shell.environment["HOLDFAST_TOKEN"]
     recipe.shell.run(f"holdfast unwrap {withdrawn['wrapping_token']}", exit_code=2)

@@ -67,7 +67,7 @@ def test_token_is_shown_listed_and_logged_out(shell: PageShell, running: Running
     assert (shell.home / ".holdfast-token").read_text().strip() == token
     accessors = root.logical.list("auth/token/accessors").data["keys"]
     output = shell.run(read_blocks("concepts/tokens.md"))
-    assert re.search(rf"(?s)display_name +{DISPLAY_NAME}\n.*\npolicies [^\n]*administrator", output)
+    assert re.search(rf"(?s)display_name +{DISPLAY_NAME}\n.*\npolicies [^\n]*admin", output)
     assert {json.loads(line)["accessor"] for line in re.findall(r"(?m)^\{.*", output)} == set(accessors)
     assert re.search(r"text +temporary\n", output)
     assert root.logical.read("sys/auth/token/tune").data["max_lease_ttl"] == 2160 * 3600

@@ -13,7 +13,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support.manual.administrator import POLICY
+from support.manual.administrator import build_login_script
+from support.manual.logins import as_root
 from support.manual.page_shell import PageShell
 from support.manual.tutorial_steps import check_output, steps
 from support.processes.pods import private_network
@@ -21,12 +22,6 @@ from support.processes.running import eventually_passes
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "ip")]
 
-LOG_IN = f"""
-echo '{POLICY}' | holdfast policy write administrator -
-holdfast auth enable userpass
-holdfast write auth/userpass/users/ada password=correct-horse token_policies=administrator token_ttl=1h
-HOLDFAST_TOKEN=$(holdfast write -field=token auth/userpass/login/ada password=correct-horse)
-"""
 READ_SECRET = 'curl -s -o /dev/null -w "%{http_code}" "$HOLDFAST_ADDR/v1/secret/data/shop/db" -H "X-Vault-Token: "'
 
 
@@ -70,8 +65,9 @@ def tutorial(tmp_path: Path) -> Iterator[Tutorial]:
 def test_first_application_tutorial(tutorial: Tutorial) -> None:
     """The reader is an administrator, and the application outlives their login."""
     start, connect, *rest = steps("first-application", {})
-    tutorial.follow([start, connect])
-    tutorial.check(LOG_IN, "…")
+    with as_root("getting-started/first-application", "root"):
+        tutorial.follow([start, connect])
+    tutorial.check(build_login_script(), "…")
     tutorial.follow(rest)
     tutorial.check("holdfast write auth/token/renew-self increment=1s", "…")
     eventually_passes(partial(tutorial.check, READ_SECRET + "$HOLDFAST_TOKEN", "403"), "the login expires")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
+from support.manual.administrator import log_in
 from support.manual.page_shell import PageShell
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
@@ -83,7 +84,7 @@ def test_procedure_finds_and_replaces_the_keys_that_0_6_0_duplicated(tmp_path: P
             "HOME": str(tmp_path),
             "HOLDFAST_ADDR": running.cluster.addresses[0],
             "HOLDFAST_CACERT": str(running.cluster.ca_file),
-            "HOLDFAST_TOKEN": running.token,
+            "HOLDFAST_TOKEN": log_in(running),
             "HOLDFAST_NAMESPACE": "team",
             "MOUNT": "transit",
             "CIPHERTEXT": ciphertext,

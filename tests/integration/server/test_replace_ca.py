@@ -132,6 +132,7 @@ def test_both_clusters_replace_their_ca_without_a_restart_or_a_failed_write(tmp_
     with running_cluster(3, install_own_files) as london, running_cluster(1, install_own_files) as paris:
         london.token = log_in(london)
         replicate(london, paris)
+        paris.token = london.token
         at_london, at_paris = Operator(london, tmp_path / "london"), Operator(paris, tmp_path / "paris")
         old_certs = at_london.folder / "certs"
 

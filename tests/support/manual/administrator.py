@@ -1,25 +1,31 @@
 """The reader of the manual: an administrator whose login expires, unlike a root token."""
 
 import contextlib
+import re
+import shlex
 from collections.abc import Iterator
 
+from support.manual.logins import ADMINISTRATOR, MOUNT, log_in_with
+from support.manual.pages import read_page
+from support.manual.values import PASSWORD
 from support.processes.running import Running, eventually
 
 from holdfast.client import Client, errors
 
-POLICY = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }'
-DISPLAY_NAME = "ops-ada"
+DISPLAY_NAME = f"{MOUNT}-ada"
 
 
 def log_in(running: Running) -> str:
     """Return the token of a new login."""
-    with running.client() as root:
-        if "ops/" not in root.logical.read("sys/auth").data:
-            root.logical.write("sys/policies/acl/administrator", {"policy": POLICY})
-            root.logical.write("sys/auth/ops", {"type": "userpass"})
-            user = {"password": "correct-horse", "token_policies": "administrator", "token_ttl": "1h"}
-            root.logical.write("auth/ops/users/ada", user)
-        return root.logical.write("auth/ops/login/ada", {"password": "correct-horse"}).auth["client_token"]
+    return log_in_with(running, "ada", ADMINISTRATOR)
+
+
+def build_login_script() -> str:
+    """Return commands for a shell that has a root token. They follow the recipe, and then use the new login."""
+    creation = re.search(r"```sh\n(.*?)```", read_page("recipes/create-an-administrator"), re.DOTALL)[1]
+    password = f"printf %s {shlex.quote(PASSWORD)}"
+    login = f"{password} | holdfast write -field=token auth/userpass/login/ada password=-"
+    return f"{password} | {{\n{creation}}}\nHOLDFAST_TOKEN=$({login})\n"
 
 
 def expire_login(running: Running, token: str) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from support.manual.administrator import log_in
+from support.manual.logins import as_root
 from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client.replication import DR
@@ -31,6 +32,7 @@ class Sites:
     def __init__(self, folder: Path, london: Running, paris: Running) -> None:
         self.folder, self.london, self.paris = folder, london, paris
         london.token = log_in(london)
+        paris.token = log_in(paris)
         self.run("london operator replication enable-primary")
         self.run("london operator replication secondary-token paris | paris operator replication enable-secondary -")
         paris.token = london.token
@@ -110,7 +112,8 @@ def test_rebuild_from_the_secondary_then_keep_its_data_after_a_restore(tmp_path:
         sites.lose_london()
         sites.run(block("promote"))
         sites.initialize_london()
-        sites.run(block("follow"))
+        with as_root("operations/rebuild-primary", london.token):
+            sites.run(block("follow"))
         london.token = paris.token
         sites.run(block("fail-back"))
         assert value(london, "before") == "before"

@@ -39,8 +39,7 @@ class Terminal:
         self.folder = folder
         for name, running in clusters.items():
             address, ca_file = running.cluster.nodes[0].api_address, running.cluster.ca_file
-            token = log_in(running) if name == "london" else running.token  # the others are new clusters
-            settings = {"ADDR": address, "CACERT": ca_file, "TOKEN": token}
+            settings = {"ADDR": address, "CACERT": ca_file, "TOKEN": log_in(running)}
             (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
             (folder / f"{name}-keys.txt").write_text("\n".join(running.shares) + "\n")
 

@@ -42,7 +42,7 @@ def paste(both: tuple[Running, Running], tmp_path_factory: pytest.TempPathFactor
         settings = {
             "ADDR": running.cluster.nodes[0].api_address,
             "CACERT": running.cluster.ca_file,
-            "TOKEN": log_in(running) if name == "london" else running.token,  # paris is a new cluster
+            "TOKEN": log_in(running),
         }
         (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
     (folder / "paris-keys.txt").write_text("\n".join(both[1].shares) + "\n")
@@ -182,7 +182,7 @@ def test_old_primary_retains_unsent_writes_for_review(
 ) -> None:
     london, paris = both
     assert status(paris)["mode"] == "primary", "the test before has left it so"
-    paste(f"sed -i 's/_TOKEN=.*/_TOKEN={london.token}/' paris.env")  # its own ended when it became a secondary
+    paste("grep _TOKEN= london.env >> paris.env")  # its own ended when it became a secondary
     london.cluster.nodes[0].kill()
     with paris.cluster.client(token=london.token) as client:
         client.kv.put("myapp/db", {"password": "only in paris"})

@@ -27,7 +27,7 @@ class Region:
         self.node = running.cluster.nodes[0]
         self.endpoint = f"https://{self.node.api_address}"
         self.aws: Any = None
-        terminal.add(cluster_name, running, self.node, running.token)
+        terminal.add(cluster_name, running, self.node, log_in(running))
         self._variables = terminal.folder / f"{cluster_name}.env"
         with self._variables.open("a") as file:
             file.write(f"export AWS_ENDPOINT_URL_SECRETS_MANAGER={self.endpoint}\n")

@@ -7,6 +7,8 @@ from unittest import mock
 
 import pytest
 from support.inputs.client_certificates import Authority
+from support.manual.logins import ADMINISTRATOR, TEAM
+from support.manual.pages import find_permissions
 from support.node.subscriptions import SUBSCRIBE, grant
 from support.samples.engines import KEYTAB
 from support.virtual.notified_sites import (
@@ -52,7 +54,7 @@ async def log_in(site: Site, path: str, data: dict[str, Any], **request: Any) ->
 
 async def log_in_approle(site: Site, **role: Any) -> Site:
     await site.write("sys/auth/approle", type="approle")
-    await site.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"], **role)
+    await site.write("auth/approle/role/ada", role_id="ada", **{"token_policies": ["owner"]} | role)
     secret_id = (await site.write("auth/approle/role/ada/secret-id"))["secret_id"]
     return await log_in(site, "approle/login", {"role_id": "ada", "secret_id": secret_id})
 
@@ -69,6 +71,34 @@ async def list_warnings(owner: Site) -> list[str]:
 async def is_sent(inbox: Inbox, site: Site) -> bool:
     await put(site, "db")
     return "app kv-v2/data-write secret/data/db" in await inbox.take(1)
+
+
+@pytest.mark.parametrize(
+    "policies",
+    [ADMINISTRATOR, TEAM | {"notifications": find_permissions("operations/notifications")}],
+    ids=["administrator", "team"],
+)
+def test_login_with_the_manuals_policies_gets_the_test_and_every_change(policies: dict[str, str]) -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        for name, text in policies.items():
+            await site.write(f"sys/policies/acl/{name}", policy=text)
+        owner = await log_in_approle(site, token_policies=list(policies))
+        await subscribe(owner, "deploy", types=["kv-v2/*"])
+        assert await owner.write(f"{SUBSCRIPTIONS}/deploy/test") == {"delivered": True, "error": ""}
+        await subscribe(site, "root", types=["kv-v2/*"])
+        await inbox.take(1)
+        await put(owner, "shop/db")
+        for action in ("delete", "undelete", "destroy"):
+            await site.write(f"secret/{action}/shop/db", versions=[1])
+        await ask(site, "delete", "secret/metadata/shop/db")
+        received: dict[str, list[str]] = {"deploy": [], "root": []}
+        for message in await inbox.take():
+            name, _, change = message.partition(" ")
+            received[name].append(change)
+        assert "kv-v2/data-write secret/data/shop/db" in received["deploy"]
+        assert received["deploy"] == received["root"]
+
+    run_notified(test)
 
 
 @pytest.mark.parametrize("is_child", [False, True])
