@@ -17,7 +17,7 @@ from holdfast.core.identity.membership import leave_all, set_member_groups, with
 from holdfast.core.identity.records import Alias, Entity, Group, with_former_names
 from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.proto.errors import FailedPrecondition
 
@@ -70,10 +70,8 @@ async def _add_entity(merge: Merge, directory: Directory, other: Entity) -> None
     if await directory.moved(other.id) is not None:
         raise FailedPrecondition("the primary has merged it into another entity: repeat the change there")
     # A merged entity's tokens would work again.
-    is_new = merge.is_new(f"entity/{other.id}", other.created) and all(
-        merge.is_new(f"entity/{id_}") for id_ in other.merged
-    )
-    if merge.propose_creation(is_new=is_new):
+    merged = [Origin(f"entity/{id_}") for id_ in other.merged]
+    if merge.propose_addition(Origin(f"entity/{other.id}", other.created), *merged):
         await directory.put_entity(other)
 
 
@@ -142,7 +140,7 @@ async def _merge_group(merge: Merge) -> None:
         return
     members = [id_ for id_ in other.members if await directory.group(id_) is not None]
     if serving is None:
-        if merge.propose_creation(is_new=merge.is_new(f"group/{other.id}", other.created)):
+        if merge.propose_addition(Origin(f"group/{other.id}", other.created)):
             await _store_group(directory, replace(other, members=(), parents=()), None, members)
             await _join_new_parents(merge, directory, other)
         return

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from holdfast.core.network.guard import RULES_NAME
 from holdfast.core.network.rules import NetworkRules, check_fits
 from holdfast.core.plugin import FeatureLevel
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 
 _BREAK_GLASS = ""
 """The name of the object that is not a rule."""
@@ -54,7 +54,7 @@ async def _merge(merge: Merge) -> None:
     else:
         check_fits(stored, merge.name, other.path)
         if serving is None:
-            is_permitted = merge.propose_creation(is_new=merge.is_new(RULES_NAME, other.created or None))
+            is_permitted = merge.propose_addition(Origin(RULES_NAME, other.created))
         else:
             is_permitted = merge.propose(Step.CONFIGURE, "the primary has another version, which may be newer")
         has_times = await merge.serving.feature_level() >= FeatureLevel.V0_8

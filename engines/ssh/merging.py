@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import msgspec
 
 from holdfast.core.plugin import FeatureLevel
-from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.ssh import authorities
 from holdfast.engines.ssh.authorities import Authority
@@ -85,10 +85,17 @@ async def _retire_default(merge: Merge, default: Authority, successor: Authority
             await authorities.store_as_default(merge.serving, adopted, merge.context.now)
 
 
+def _propose_issuer(merge: Merge, other: Authority) -> bool:
+    """Every record that may have held the key must be new, because a change of the default moves it."""
+    origins = [Origin(path) for path in ("ca", f"issuers/{other.id}") if path in merge.changed]
+    doubt = f"the primary may have deleted issuer {other.id} on purpose"
+    return merge.propose_addition(*origins, detail=f"issuer {other.id} was created", doubt=doubt)
+
+
 async def _adopt(merge: Merge, other: Authority, *, as_default: bool) -> None:
     if not as_default and await merge.serving.feature_level() < FeatureLevel.V0_7:
         merge.propose(Step.MANUAL, "each history has its own key, and a second issuer needs feature level 6")
-    elif merge.propose(Step.ADOPT, f"issuer {other.id} was created"):
+    elif _propose_issuer(merge, other):
         if other.name and await authorities.find_issuer(merge.serving, other.name):
             other = msgspec.structs.replace(other, name=msgspec.UNSET)
         if merge.context.after_restore:

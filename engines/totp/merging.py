@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.plugin.helpers.crypto.totp import Key
-from holdfast.core.plugin.internal.merging import Histories, Merge, MergeRule, Step, split_by_name
+from holdfast.core.plugin.internal.merging import Histories, Merge, MergeRule, Origin, Step, split_by_name
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import AlreadyExists
 
@@ -22,9 +21,10 @@ async def _merge(merge: Merge) -> None:
         if serving is not None:
             await _repeat_deletion(merge, serving)
     elif serving is None:
-        if other.enabled is not UNSET and merge.may_have_been_deleted(other.created):  # nothing else rewrites a key
+        origin = Origin(path, other.created)
+        if merge.needs_recovery(origin):
             await _recover(merge, other, "the primary may have deleted this key")
-        elif merge.propose(Step.ADOPT, "the key was created"):
+        elif merge.propose_addition(origin, detail="the key was created"):
             await _add(merge, merge.name, replace(other, validate_only=True) if merge.context.after_restore else other)
     elif serving.secret != other.secret:
         if merge.was_replaced(serving.created, other.created):

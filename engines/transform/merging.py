@@ -19,6 +19,7 @@ from holdfast.core.plugin.internal.merging import (
     Histories,
     Merge,
     MergeRule,
+    Origin,
     Step,
     group_records,
     split_by_name,
@@ -59,9 +60,7 @@ async def _merge(merge: Merge) -> None:
     elif other_key is None and other.type != MASKING:
         merge.report_deleted_by_serving()
     elif serving is None:
-        if merge.propose(Step.ADOPT, "the transformation was created"):
-            is_limited = merge.context.after_restore and other.type != MASKING
-            await _add(merge, merge.name, replace(other, decode_only=True) if is_limited else other, other_key)
+        await _adopt(merge, other, other_key)
     elif other_key == await merge.serving.get(f"key/{merge.name}"):
         await _merge_tokens(merge)
         await _merge_encodings(merge)
@@ -75,6 +74,18 @@ async def _merge(merge: Merge) -> None:
             save(merge.serving, path, replace(serving, allowed_roles=()))
     else:
         await _merge_namesake(merge, serving, other, other_key)
+
+
+async def _adopt(merge: Merge, other: Transformation, key: bytes | None) -> None:
+    origin = Origin(f"transformation/{merge.name}", other.created)
+    formats = [path for path in merge.changed if path.startswith(("template/", "alphabet/"))]
+    missing = [Origin(path) for path in formats if await merge.serving.get(path) is None]
+    if key is not None and merge.needs_recovery(origin):
+        if merge.propose(Step.RECOVER, "the primary may have deleted this transformation"):
+            await _add(merge, merge.context.new_name, replace(other, allowed_roles=(), created=merge.context.now), key)
+    elif merge.propose_addition(origin, *missing, detail="the transformation was created"):
+        is_limited = merge.context.after_restore and other.type != MASKING
+        await _add(merge, merge.name, replace(other, decode_only=True) if is_limited else other, key)
 
 
 async def _merge_encodings(merge: Merge) -> None:
@@ -173,17 +184,25 @@ def _is_valid(merge: Merge, token: tokens.Token | None) -> bool:
 
 async def _merge_tokens(merge: Merge) -> None:
     later = {}
+    uncertain = {}
     revived = []
     async for mark, token in _changed_tokens(merge):
         path = f"token/{merge.name}/{mark}"
         serving = await find(merge.serving, path, tokens.Token)
         if token is None and _is_valid(merge, serving):
             revived.append(mark)
-        elif token is not None and serving is None and _is_valid(merge, token) and path > merge.context.added_until:
-            later[mark] = token
+        elif token is not None and serving is None and _is_valid(merge, token):
+            if not merge.is_new(path):
+                uncertain[mark] = token
+            elif path > merge.context.added_until:
+                later[mark] = token
+    added = {}
     if later and merge.propose(Step.ADOPT, f"tokens were created ({len(later):,})"):
-        async for mark, token in paced(later.items()):
-            _add_token(merge.serving, merge.name, mark, token)
+        added |= later
+    if uncertain and merge.propose(Step.CONFIGURE, f"the primary may have deleted tokens ({len(uncertain):,})"):
+        added |= uncertain
+    async for mark in paced(sorted(added)):
+        _add_token(merge.serving, merge.name, mark, added[mark])
     if revived and merge.propose(Step.RETIRE, f"tokens were deleted ({len(revived):,})"):
         async for mark in paced(revived):
             await tokens.remove(merge.serving, merge.name, mark)
@@ -218,7 +237,7 @@ def _format_rule(kind: str) -> MergeRule:
             merge.propose(
                 Step.MANUAL, "each history has its own: the other is added only once the serving one is deleted"
             )
-        elif merge.propose(Step.ADOPT, "it was created"):
+        elif merge.propose_addition(Origin(path)):
             merge.serving.put(path, other)
 
     split = split_by_name(folder, folder)
@@ -230,6 +249,7 @@ MERGE_RULES = (
         kind="key",
         owned=_FOLDERS,
         bulk=_BULK,
+        attached=("value/", f"{DUE}/", "history/"),
         added_in_order=("token/",),
         split=_split,
         merge=_merge,

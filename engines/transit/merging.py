@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection
 from typing import Any, NamedTuple
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.common.number_ranges import format_ranges
@@ -20,6 +19,7 @@ from holdfast.core.plugin.internal.merging import (
     Histories,
     Merge,
     MergeRule,
+    Origin,
     Step,
     group_with_ids,
 )
@@ -76,7 +76,7 @@ async def _merge(merge: Merge) -> None:
         elif namesakes:
             namesake = next(iter(namesakes.values()))
             await _recover(merge, namesake.key, other.key, available, "each history has its own key with this name")
-        elif _may_have_been_deleted(merge, other.key):
+        elif merge.needs_recovery(*_list_origins(merge, other.key)) or _is_trimmed_before_restore(merge, other.key):
             await _recover(merge, other.key, other.key, available, "the serving history may have deleted this key")
         else:
             await _adopt_key(merge, other)
@@ -103,11 +103,20 @@ def _may_have_been_destroyed(merge: Merge, key: Key, *, is_replaced: bool) -> bo
     return merge.context.after_restore and is_trimmed and is_name_deleted and _disabled(key) != key
 
 
-def _may_have_been_deleted(merge: Merge, other: Key) -> bool:
-    """Return whether the serving history may have had a key, although no shared material is left to tell."""
-    if other.in_hsm:
-        return merge.may_have_been_deleted(other.versions[1].created if 1 in other.versions else UNSET)
-    return _has_deleted_material(merge, other)
+def _list_origins(merge: Merge, key: Key) -> list[Origin]:
+    """A soft deletion moves a key's record, so its oldest material stands for it, unless that is in an HSM."""
+    created = key.versions[1].created if 1 in key.versions else None
+    if key.in_hsm:
+        paths = [folder + merge.name for folder in (_LIVE, _DELETED)]
+        return [Origin(path, created) for path in paths if path in merge.changed]
+    folder = f"{_MATERIAL}{key.id}/"
+    trimmed = (int(path.removeprefix(folder)) for path in merge.changed if path.startswith(folder))
+    return [Origin(_material_path(key, min(*key.versions, *trimmed, key.latest)), created)]
+
+
+def _is_trimmed_before_restore(merge: Merge, key: Key) -> bool:
+    """Return whether a key was trimmed after a snapshot that had it, and so has been deleted since the restore."""
+    return merge.context.after_restore and _has_deleted_material(merge, key)
 
 
 def _has_deleted_material(merge: Merge, key: Key) -> bool:
@@ -130,7 +139,8 @@ async def _repeat_destruction(merge: Merge, serving: _Stored) -> None:
 
 async def _adopt_key(merge: Merge, other: _Stored) -> None:
     key = other.key
-    if not merge.propose(Step.ADOPT, f"the key was created{_describe_renewal(merge, key)}"):
+    detail = f"the key was created{_describe_renewal(merge, key)}"
+    if not merge.propose_addition(*_list_origins(merge, key), detail=detail):
         return
     await check_restorable(merge.serving, key)
     secrets = await _take_material(merge, key, key.versions)
@@ -221,7 +231,7 @@ class _KeyMerge:
         later = sorted(number for number in self._available if number > key.latest)
         if not later:
             return
-        is_disabled = not _usable(key) and bool(_usable(other) & key.versions.keys())
+        is_disabled = self._has_serving_disabled()
         remark = f" (once adopted, {_STAYS_DISABLED})" if is_disabled else _describe_renewal(self._merge, other)
         if not self._merge.propose(Step.ADOPT, f"version {format_ranges(later)} was created{remark}"):
             return
@@ -245,6 +255,17 @@ class _KeyMerge:
         is_retired = is_disabled or (self._other_deletion is not None and self._merge.context.after_restore)
         retired = [number for number in later if is_retired or number < other.min_decryption]
         self._key = _with_attributes(merged, [*trimmed, *retired], enabled=False)
+
+    def _has_serving_disabled(self) -> bool:
+        """Return whether an enabled later version would undo the disabling of the key.
+
+        Azure's clients disable a key through its latest version.
+        """
+        key = self._key
+        usable = _usable(self._other)
+        if not self._merge.context.after_restore and key.latest in usable - _usable(key):
+            return True
+        return not _usable(key) and bool(usable & key.versions.keys())
 
     async def _adopt_private_keys(self) -> None:
         for number in self._shared_versions():
@@ -492,6 +513,7 @@ MERGE_RULES = (
         kind="key",
         owned=(_LIVE, _DELETED, _MATERIAL, f"{store.DUE}/", f"{PURGE}/", f"{LEFTOVER}/"),
         bulk=(_MATERIAL,),
+        attached=(_MATERIAL, f"{store.DUE}/", f"{PURGE}/"),
         split=_split,
         merge=_merge,
     ),

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from holdfast.core.identity.mfa.factors import Factor
 from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Method, Settings
 from holdfast.core.plugin.helpers.named_entries import entries_rule
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
 from holdfast.proto.errors import AlreadyExists
@@ -69,10 +69,10 @@ async def _adopt(merge: Merge, path: str, other: Factor) -> None:
     if merge.context.after_restore and await merge.serving.get(f"entity/{path.split('/')[1]}") is None:
         return
     was_moved = None in merge.changed.values()
-    was_rewritten = bool(other.used or other.wrong)
-    if was_rewritten and not was_moved and merge.may_have_been_deleted(other.key.created):
+    origins = [Origin(place, other.key.created) for place in merge.changed]
+    if not was_moved and merge.needs_recovery(*origins):
         merge.propose(Step.MANUAL, "the primary may have destroyed this MFA key: enroll the entity again")
-    elif merge.propose(Step.ADOPT, "the entity was enrolled"):
+    elif merge.propose_addition(*origins, detail="the entity was enrolled"):
         save(merge.serving, path, other)
 
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from holdfast.core.identity.oidc import signing
 from holdfast.core.identity.oidc.records import DEFAULT, Client, Key, SigningKey, decode
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
-from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.proto.errors import AlreadyExists
 
 _FOLDER = "oidc/key/"
@@ -35,10 +35,10 @@ async def _merge(merge: Merge) -> None:
         key = key and await _repeat_deletion(merge, key)
     elif key is not None:
         key = await _merge_pairs(merge, key, decode(record, Key))
-    elif _may_have_been_deleted(merge, decode(record, Key)):
+    elif merge.name != _FOLDER + DEFAULT and merge.needs_recovery(Origin(merge.name)):
         await _recover(merge, decode(record, Key))
         return
-    elif merge.propose(Step.ADOPT, "the key was created"):
+    elif merge.propose_addition(Origin(merge.name), detail="the key was created"):
         key = decode(record, Key)
         if merge.context.after_restore:
             key = await _with_fresh_pairs(merge, replace(key, past=_published(merge, key)))
@@ -46,12 +46,6 @@ async def _merge(merge: Merge) -> None:
         merge.serving.delete(merge.name)
     else:
         merge.serving.put(merge.name, msgspec.msgpack.encode(key))
-
-
-def _may_have_been_deleted(merge: Merge, other: Key) -> bool:
-    """Only a key that was never rotated shows when it was created."""
-    created = msgspec.UNSET if other.past else other.rotated
-    return merge.name != _FOLDER + DEFAULT and merge.may_have_been_deleted(created)
 
 
 async def _recover(merge: Merge, other: Key) -> None:

@@ -12,7 +12,7 @@ import hashlib
 from collections.abc import AsyncIterator
 
 from holdfast.core.plugin.internal.contract import StorageView
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.names import all_names
 
 
@@ -40,7 +40,7 @@ def mount_key_rule(path: str, api_path: str) -> MergeRule:
         adopted_path = f"{folder}/{hashlib.sha256(other).hexdigest()[:32]}"
         if other in (serving, await merge.serving.get(adopted_path)):
             return
-        if merge.propose(Step.ADOPT, "it was created"):
+        if merge.propose_addition(Origin(merge.name)):
             may_serve = serving is None and merge.name == path and not merge.context.after_restore
             merge.serving.put(path if may_serve else adopted_path, other)
 

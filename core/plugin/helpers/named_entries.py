@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 
 _DIFFERS = "the primary has another version, which may be newer"
 
@@ -43,7 +43,7 @@ def entries_rule(
             return
         record = add(stored, unsent, merge.name)
         if serving is None:
-            is_permitted = merge.propose_creation(is_new=merge.is_new(path))
+            is_permitted = merge.propose_addition(Origin(path))
         else:
             is_permitted = merge.propose(Step.CONFIGURE, _DIFFERS)
         if is_permitted:

@@ -8,8 +8,13 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin.helpers.azure_vault import PROTECTED, mark_protected
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.storage.feature_level import FeatureLevel
+
+
+def _propose(merge: Merge, path: str, *, is_stored: bool) -> bool:
+    differs = "the primary has other settings, which may be newer"
+    return merge.propose(Step.CONFIGURE, differs) if is_stored else merge.propose_addition(Origin(path), doubt=differs)
 
 
 def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_field: str) -> MergeRule:
@@ -33,8 +38,7 @@ def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_fi
         merged = msgspec.structs.replace(other, **kept)
         if merged.azure_vault:
             (await merge.serving.feature_level()).require(FeatureLevel.V0_6, "azure_vault")
-        step = Step.ADOPT if stored is None else Step.CONFIGURE
-        if merged != serving and merge.propose(step, "the primary has other settings, which may be newer"):
+        if merged != serving and _propose(merge, path, is_stored=stored is not None):
             merge.serving.put(path, msgspec.msgpack.encode(merged))
             await mark_protected(merge.serving, merged)
         if merged != other:

@@ -30,6 +30,8 @@ LOCAL = "~local/"
 COMPARED = "~compared"
 """Where a changed object may keep the serving record as it was compared. It is not a path of the mount."""
 
+MAY_BE_REMOVED = "the primary may have deleted it on purpose"
+
 
 class Step(enum.StrEnum):
     """What a merge can do. No step replaces key material."""
@@ -44,6 +46,16 @@ class Step(enum.StrEnum):
     """Take the other history's settings. Never after a restore."""
     MANUAL = enum.auto()
     """Never permitted: the operator must act."""
+
+
+@dataclass(frozen=True)
+class Origin:
+    """What can show when the other history created something. A rule states it, and the gate judges it."""
+
+    path: str
+    """A record that it has had since its creation. The former primary logged which records it created."""
+    created: datetime | UnsetType | None = None
+    """Its creation time, which no later write changes."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -72,8 +84,8 @@ class MergeContext:
     after_restore: bool
     synced: datetime | None = None
     """Until when the promoted cluster received the object's mount. None if it never did, and after a restore."""
-    is_new: Callable[[str, datetime | None], bool] = lambda _path, _created: False
-    """See `Merge.is_new`."""
+    is_new: Callable[[Origin], bool] = lambda _origin: False
+    """Returns whether the serving history is known never to have received something."""
     mount_options: Mapping[str, str] = field(default_factory=dict)
     """Those of the serving mount, after a failover."""
     permitted: Collection[Step] = ()
@@ -96,6 +108,8 @@ class Merge(Histories):
     name: str
     context: MergeContext
     proposed: list[tuple[Step, str]] = field(default_factory=list)
+    adopted: list[Origin] = field(default_factory=list)
+    """The origins of the objects that `propose_addition` let the rule add."""
     disabled: set[str] = field(default_factory=set)
     """The records that a repair disabled instead of deleting them, if they cannot show that to a further restore.
 
@@ -119,14 +133,28 @@ class Merge(Histories):
         return step in self.context.permitted
 
     def is_new(self, path: str, created: datetime | None = None) -> bool:
-        """Return whether the serving history is known never to have received an object, given its main record."""
-        return self.context.is_new(path, created)
+        """Return whether the serving history is known never to have received an object, given its `Origin`."""
+        return self.are_new(Origin(path, created))
 
-    def propose_creation(self, *, is_new: bool) -> bool:
-        """Propose to add an object that the serving history lacks."""
-        if is_new:
-            return self.propose(Step.ADOPT, "it was created")
-        return self.propose(Step.CONFIGURE, "the primary may have deleted it on purpose")
+    def are_new(self, *origins: Origin) -> bool:
+        """Like `is_new`, for an object with several parts. All that a restore has undone is later than its snapshot."""
+        return self.context.after_restore or (bool(origins) and all(map(self.context.is_new, origins)))
+
+    def propose_addition(self, *origins: Origin, detail: str = "it was created", doubt: str = MAY_BE_REMOVED) -> bool:
+        """Propose to add an object that the serving history lacks. Unless it is new, that needs `-force`."""
+        if not self.are_new(*origins):
+            return self.propose(Step.CONFIGURE, doubt)
+        is_taken = self.propose(Step.ADOPT, detail)
+        if is_taken:
+            self.adopted.extend(origins)
+        return is_taken
+
+    def needs_recovery(self, *origins: Origin) -> bool:
+        """Return whether a key that the serving history lacks is not new, although that history received its mount.
+
+        Not even `-force` then enables it again.
+        """
+        return self.context.synced is not None and not self.are_new(*origins)
 
     def is_from_before_fork(self, created: datetime | UnsetType) -> bool:
         """Return whether the other history is known to have had a serving key with this creation time."""
@@ -135,11 +163,6 @@ class Merge(Histories):
     def was_replaced(self, serving: datetime | UnsetType, other: datetime | UnsetType) -> bool:
         """Return whether the other history is known to have replaced the serving key, given both creation times."""
         return serving is not UNSET and other is not UNSET and serving < min(other, self.context.forked)
-
-    def may_have_been_deleted(self, created: datetime | UnsetType) -> bool:
-        """Return whether the serving history may have had a key that it lacks, and that has this creation time."""
-        synced = self.context.synced
-        return synced is not None and (created is UNSET or created < synced)
 
     def may_be_revived(self, created: datetime | UnsetType) -> bool:
         """Return whether a restore may have brought back a serving key with this creation time."""
@@ -204,6 +227,8 @@ class MergeRule:
     merge: Callable[[Merge], Awaitable[None]]
     bulk: tuple[str, ...] = ()
     """The folders whose records may take several batches. They are added before the others, and deleted after them."""
+    attached: tuple[str, ...] = ()
+    """The folders of versions and indexes, which have no effect unless another record refers to them."""
     added_in_order: tuple[str, ...] = ()
     """Those of `bulk` whose records take effect one by one. `merge` adds them by path, after `added_until`."""
     protects: Callable[[Histories, str], Awaitable[bool]] | None = None

@@ -7,8 +7,17 @@ from dataclasses import dataclass, field, replace
 
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.internal.merging import ChangedObject, Merge, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.internal.merging import (
+    MAY_BE_REMOVED,
+    ChangedObject,
+    Merge,
+    MergeContext,
+    MergeRule,
+    Records,
+    Step,
+)
 from holdfast.core.plugin.names import paced
+from holdfast.core.recovery.merge import gate
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from holdfast.storage.transaction import Transaction
@@ -94,6 +103,8 @@ async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: 
         return MergePlan(remaining=[(Step.MANUAL, error.message)])
     taken = [(step, detail) for step, detail in merge.proposed if step in context.permitted]
     remaining = [(step, detail) for step, detail in merge.proposed if step not in context.permitted]
+    if taken and not await gate.passes(rule, merge, draft):
+        return MergePlan(remaining=[(Step.CONFIGURE, MAY_BE_REMOVED), *remaining])
     pages = await _paginate(rule, draft) if taken else ()
     disabled = list(map(draft.locate, merge.disabled))
     return MergePlan(

@@ -29,7 +29,7 @@ from holdfast.core.plugin.records import decoded
 from holdfast.core.quotas.merging import QUOTAS
 from holdfast.core.recovery.restore.records import Declarations, MountRef
 from holdfast.core.recovery.unsent import credentials, tables
-from holdfast.core.recovery.unsent.change import Change, Plan, add_once, plan_records
+from holdfast.core.recovery.unsent.change import Change, Plan, plan_records
 from holdfast.core.recovery.unsent.markers import APPLIED
 from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.core.recovery.unsent.retained import Retained
@@ -314,12 +314,6 @@ class Catalog:
                     break
         return plan
 
-    async def _plan_token_records(self, area: str, paths: list[str], txn: Transaction) -> Plan | None:
-        plan = await self._records(area, paths)(txn)
-        if plan is not None and plan.action == "write":
-            await add_once(plan, self._retained, f"{area}/{min(paths)}", txn)
-        return plan
-
     async def _of_leases(self, paths: list[str], txn: Transaction) -> list[Change]:
         jobs = credentials.pending_jobs(self._retained)
         changed = [path.removeprefix("entry/") for path in paths if path.startswith("entry/")]
@@ -342,7 +336,7 @@ class Catalog:
         for group, members in groups.items():
             records: Planner = self._merged(area, scope, name, members, ()).plan_other_records
             if name in _OF_TOKENS:
-                records = partial(self._plan_token_records, area, members)
+                records = partial(_OF_TOKENS[name], self._retained, scope, area, members)
             yield self._change(scope.path + group, kind, partial(self._plan_in_namespace, scope, records))
 
 
@@ -352,8 +346,12 @@ _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
     "quotas": ("system", "sys/quotas/", (QUOTAS,)),
 }
 
-_OF_TOKENS = ("cubbyhole", "wrapping", "identity-site")
-"""The areas whose records have no effect without their token or alias, so that a first addition revives nothing."""
+_OF_TOKENS = {
+    "cubbyhole": credentials.plan_token_data,
+    "wrapping": credentials.plan_token_data,
+    "identity-site": credentials.plan_site_aliases,
+}
+"""The local areas whose records are new if their token or alias is."""
 
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),

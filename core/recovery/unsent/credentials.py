@@ -5,7 +5,7 @@ They are written through the token and lease stores, which maintain the indexes.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from msgspec import UNSET
@@ -17,14 +17,17 @@ from holdfast.core.leases import expiration, revocation_jobs
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.adoption import adopt_lease
 from holdfast.core.leases.revocation_jobs import Job
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.names import paced
-from holdfast.core.recovery.unsent.change import CHANGED_AT_PRIMARY, Plan, add_once
+from holdfast.core.recovery.unsent.change import CHANGED_AT_PRIMARY, Plan, add_once, plan_records
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import revoked_prefixes, tidy
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
 from holdfast.storage.transaction import Transaction
+
+_MAY_HAVE_ENDED = "it was issued during the failover, so it has missed the revocations at the primary"
 
 
 def pending_revocations(retained: Retained, store: str) -> RevokedPrefixes:
@@ -86,11 +89,47 @@ async def plan_token(
     if present is None:
         if not any(index.startswith(f"{store}/accessor/") for index in indexes):
             return None  # created before the fork, so the primary has revoked it
-        if not retained.never_replicated(ours.created):
-            plan.conflict = "the primary may have revoked it"
+        # Revoking a token that a cluster does not have leaves no trace, so no token is known to be wanted there.
+        plan.conflict = (
+            _MAY_HAVE_ENDED if retained.never_replicated(ours.created) else "the primary may have revoked it"
+        )
         await add_once(plan, retained, path, txn)
-    elif renewed or ours.num_uses > present.num_uses:
+    elif renewed or ours.num_uses > present.num_uses or (present.orphan and not ours.orphan):
         plan.conflict = CHANGED_AT_PRIMARY
+    return plan
+
+
+async def plan_token_data(
+    retained: Retained, scope: Scope, area: str, paths: Sequence[str], txn: Transaction
+) -> Plan | None:
+    """Plan to re-apply the cubbyhole or the wrapped response of one token. paths: relative to `area`."""
+    token_path = f"{tokens.tokens_prefix(scope)}/id/{paths[0].partition('/')[0]}"
+    record = retained.value(token_path)
+    is_token_new = record is not None and retained.never_replicated(token_entries.decode(record).created)
+    plan = await _plan_addition(retained, area, paths, txn, lambda path: is_token_new or retained.is_new(path))
+    if plan is not None and plan.action == "write" and await txn.get(token_path) is None:
+        plan.blocked = "its token is missing at the primary: re-apply that first, if it is listed"
+    return plan
+
+
+async def plan_site_aliases(
+    retained: Retained, scope: Scope, area: str, paths: Sequence[str], txn: Transaction
+) -> Plan | None:
+    """Plan to re-apply the records of which aliases match in this cluster (`core/identity/sites.py`)."""
+
+    def is_new(path: str) -> bool:
+        is_alias = path.startswith(f"{area}/alias/")
+        return not is_alias or retained.is_new(f"{scope.shared('identity')}/alias/{path.rpartition('/')[2]}")
+
+    return await _plan_addition(retained, area, paths, txn, is_new)
+
+
+async def _plan_addition(
+    retained: Retained, area: str, paths: Sequence[str], txn: Transaction, is_new: Callable[[str], bool]
+) -> Plan | None:
+    plan = await plan_records(retained, f"{area}/", [f"{area}/{path}" for path in paths], txn, is_new)
+    if plan is not None and plan.action == "write":
+        await add_once(plan, retained, f"{area}/{min(paths)}", txn)
     return plan
 
 

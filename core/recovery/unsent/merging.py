@@ -14,7 +14,16 @@ import msgspec
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
-from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Merge, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.internal.merging import (
+    COMPARED,
+    ChangedObject,
+    Merge,
+    MergeContext,
+    MergeRule,
+    Origin,
+    Records,
+    Step,
+)
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.core.recovery.merge.draft import Draft
@@ -81,8 +90,9 @@ class MergedArea:
     def _is_new(self, storage_path: str) -> bool:
         return self._is_new_area or self._retained.is_new(storage_path)
 
-    def _is_new_object(self, path: str, created: datetime | None) -> bool:
-        return self._is_new(self._locate(path)) or (created is not None and self._retained.never_replicated(created))
+    def _is_new_object(self, origin: Origin) -> bool:
+        is_late = isinstance(origin.created, datetime) and self._retained.never_replicated(origin.created)
+        return is_late or self._is_new(self._locate(origin.path))
 
     def _locate(self, path: str) -> str:
         return f"{self._area}/{path}" if path else self._area

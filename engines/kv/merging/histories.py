@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from holdfast.core.plugin.helpers import compatibility
-from holdfast.core.plugin.internal.merging import Merge
+from holdfast.core.plugin.internal.merging import MAY_BE_REMOVED, Merge, Origin
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.kv import records
 from holdfast.engines.kv.restore.erasures import may_be_erased
@@ -18,7 +17,6 @@ META = "meta/"
 
 _CHANGED = "the primary has changed it since the promotion"
 _MAYBE_CHANGED = "the primary has another value, which may be newer"
-_MAYBE_DELETED = "the primary may have deleted it on purpose"
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -59,6 +57,13 @@ class SecretHistories:
         return decode_unversioned(self.other_record or b"").data
 
     @property
+    def origin(self) -> Origin:
+        """When the other history put its secret at this path. An unversioned secret does not record that."""
+        other = self.other
+        assert other is not None
+        return Origin(META + self.merge.name, (other.arrived or other.created) if other.id else None)
+
+    @property
     def has_serving_rotated(self) -> bool:
         """Whether the serving history has finished the latest rotation, so that only its password works."""
         serving = self.serving_rotation
@@ -73,10 +78,7 @@ class SecretHistories:
         other = self.other
         merge = self.merge
         if serving is None:
-            assert other is not None
-            if await self._logs_erasures():  # what it has not removed, it never received
-                return _MAYBE_DELETED if await self._may_be_erased() else ""
-            return "" if merge.is_new(META + merge.name, _placed(other) if other.id else None) else _MAYBE_DELETED
+            return MAY_BE_REMOVED if await self._may_be_erased() else ""
         reason = _CHANGED if merge.context.forked.timestamp() else _MAYBE_CHANGED
         modified = _modified(serving)
         if modified >= merge.context.forked or self.has_serving_rotated:
@@ -89,9 +91,6 @@ class SecretHistories:
         if other is None:
             return _MAYBE_CHANGED if merge.is_new(META + merge.name) or await self._may_be_erased() else ""
         return "" if other.id and other.created == serving.created else _MAYBE_CHANGED
-
-    async def _logs_erasures(self) -> bool:
-        return compatibility.logs_erasures(await self.merge.serving.feature_level())
 
     async def _may_be_erased(self) -> bool:
         """Return whether the serving history may have removed a secret at this path since the fork."""
@@ -109,10 +108,6 @@ class SecretHistories:
             is_reencrypted = theirs.key != ours.key and not theirs.destroyed and self.unsent_data(number) is None
             return theirs.created == ours.created and not is_reencrypted
         return self.merge.is_deleted(records.version_data_key(serving, number))
-
-
-def _placed(secret: Secret) -> datetime:
-    return secret.arrived or secret.created
 
 
 def _modified(secret: Secret) -> datetime:

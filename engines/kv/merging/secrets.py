@@ -98,7 +98,7 @@ async def _merge(merge: Merge) -> None:
         assert serving is not None
         if settings.purge_protection and not serving.gone(merge.context.now):
             raise records.purge_protected()
-        if _propose(merge, conflict):
+        if _propose(histories, conflict):
             await _remove(histories)
     elif other.id and merge.context.mount_options.get("version") == "1":
         raise FailedPrecondition(
@@ -106,13 +106,18 @@ async def _merge(merge: Merge) -> None:
         )
     elif other.id or (serving is not None and serving.id):
         await _merge_versioned(histories, conflict, settings)
-    elif _propose(merge, conflict):
+    elif _propose(histories, conflict):
         merge.serving.put(META + merge.name, histories.other_record or b"")
         await copy_erasure(merge.changed.get, merge.serving, merge.name)
 
 
-def _propose(merge: Merge, conflict: str) -> bool:
-    return merge.propose(Step.CONFIGURE, conflict) if conflict else merge.propose(Step.ADOPT, "it was changed")
+def _propose(histories: SecretHistories, conflict: str) -> bool:
+    merge = histories.merge
+    if conflict:
+        return merge.propose(Step.CONFIGURE, conflict)
+    if histories.serving is None:
+        return merge.propose_addition(histories.origin)
+    return merge.propose(Step.ADOPT, "it was changed")
 
 
 async def _merge_versioned(histories: SecretHistories, conflict: str, settings: MountSettings) -> None:
@@ -132,7 +137,7 @@ async def _merge_versioned(histories: SecretHistories, conflict: str, settings: 
                 "the primary has deleted it with its resource policy: `unsent read` it, and write both again"
             )
     _apply_purge_protection(histories, outcome, settings)
-    if await _differs(histories, outcome) and _propose(merge, conflict):
+    if await _differs(histories, outcome) and _propose(histories, conflict):
         await _store(histories, outcome, settings)
     if outcome.omitted:
         merge.propose(Step.MANUAL, outcome.omitted)
@@ -229,6 +234,7 @@ SECRETS = MergeRule(
     split=_split,
     merge=_merge,
     bulk=("versions/",),
+    attached=(*_BY_ID, *_DERIVED),
     marks_adoption=False,
     shares_batches=True,
     after_restore=False,

@@ -10,8 +10,7 @@ from collections.abc import AsyncIterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.names import paced
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuers.issuer_endpoints import check_name
@@ -102,10 +101,9 @@ async def _merge_defaults(merge: Merge, index: Index, other: Index) -> Index:
 
 async def _merge_key(merge: Merge, index: Index, other: Index, key_id: str) -> Index:
     if key_id not in index.keys:
-        is_new = merge.changed.get(merge.name) and not _find_equal(index.keys, other.keys[key_id])
-        return (
-            _add_key(merge, index, other, key_id) if is_new and merge.propose(Step.ADOPT, "it was created") else index
-        )
+        is_missing = merge.changed.get(merge.name) and not _find_equal(index.keys, other.keys[key_id])
+        is_added = is_missing and merge.propose_addition(Origin(merge.name))
+        return _add_key(merge, index, other, key_id) if is_added else index
     if (other_key := records.decoded(Key, merge.changed.get(merge.name))) and other_key.enabled is False:
         await _disable_key(merge, "the key was disabled")
     if not merge.is_deleted(merge.name):
@@ -170,6 +168,7 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
     if serving_id := _find_equal(index.issuers, entry):
         await _merge_settings(merge, serving_id, other)
         return replace(index, issuers=_renamed(merge, index.issuers, serving_id, entry))
+    origins = _list_origins(merge, index, other_index, entry)
     if _is_taken(index.issuers, entry.name):
         if not merge.propose(Step.RECOVER, f"each history has its own issuer named {entry.name}"):
             return index
@@ -177,13 +176,13 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
         _, namesake = await records.resolve_issuer(merge.serving, entry.name)
         entry = replace(entry, name=merge.context.new_name)
         other = _not_issuing(replace(other, usage=_common_usage(namesake, other)))
-    elif _may_have_been_deleted(merge, other):
+    elif not merge.changed.get(_KEYS + entry.key_id) and merge.needs_recovery(*origins):
         if not merge.propose(Step.RECOVER, "the primary may have deleted this issuer"):
             return index
         check_name(merge.context.new_name, index.issuers, "recover_as")
         entry = replace(entry, name=merge.context.new_name)
         other = _not_issuing(other)
-    elif not merge.propose(Step.ADOPT, "the issuer was created"):
+    elif not merge.propose_addition(*origins, detail="the issuer was created"):
         return index
     elif merge.context.after_restore:
         other = _not_issuing(other)
@@ -194,11 +193,10 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
     return replace(index, issuers=index.issuers | {issuer_id: replace(entry, key_id=key_id)}, issuer=default)
 
 
-def _may_have_been_deleted(merge: Merge, other: Issuer) -> bool:
-    """An issuer is new if its key is, or its certificate."""
-    if merge.changed.get(_KEYS + other.key_id):
-        return False
-    return merge.may_have_been_deleted(parse_certificate(other.certificate).not_valid_before_utc)
+def _list_origins(merge: Merge, index: Index, other_index: Index, entry: IndexEntry) -> list[Origin]:
+    """An issuer needs its key, so a key that the serving history lacks must be new too."""
+    lacks_key = entry.key_id and not _find_equal(index.keys, other_index.keys[entry.key_id])
+    return [Origin(merge.name), *([Origin(_KEYS + entry.key_id)] if lacks_key else [])]
 
 
 def _find_key_id(index: Index, other_index: Index, entry: IndexEntry) -> str:

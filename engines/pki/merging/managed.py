@@ -11,7 +11,15 @@ from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER
 from holdfast.core.plugin.helpers.soft_delete import rules
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step, group_with_ids
+from holdfast.core.plugin.internal.merging import (
+    ChangedObject,
+    Histories,
+    Merge,
+    MergeRule,
+    Origin,
+    Step,
+    group_with_ids,
+)
 from holdfast.engines.pki.managed import store, withheld_keys
 from holdfast.engines.pki.managed.model import IN_PROGRESS, ManagedCertificate, Version
 from holdfast.proto.errors import AlreadyExists
@@ -49,13 +57,20 @@ async def _merge(merge: Merge) -> None:
         merge.report_deleted_by_serving()
     elif serving is not None:
         await _recover(merge, serving, other, "each history has its own certificate with this name")
-    elif other.hsm_keys and merge.may_have_been_deleted((await _versions(merge.other, other))[1].created):
+    else:
+        await _adopt(merge, other)
+
+
+async def _adopt(merge: Merge, other: ManagedCertificate) -> None:
+    versions = await _versions(merge.other, other)
+    first = versions.get(1) or other.pending
+    origin = Origin(_FOLDER + merge.name, None if first is None else first.created)
+    if versions and merge.needs_recovery(origin):
         await _recover(merge, other, other, "the primary may have deleted this certificate")
-    elif merge.propose(Step.ADOPT, "the certificate was created"):
+    elif merge.propose_addition(origin, detail="the certificate was created"):
         await _copy_keys(merge, other, other, (0, *other.numbers))
         await _add_withheld_keys(merge, other.id, other.id)
-        adopted = _with_adopted(merge, other, await _versions(merge.other, other))
-        await store.save(merge.serving, merge.name, None, adopted)
+        await store.save(merge.serving, merge.name, None, _with_adopted(merge, other, versions))
 
 
 def _with_adopted(merge: Merge, managed: ManagedCertificate, versions: dict[int, Version]) -> ManagedCertificate:
@@ -121,6 +136,20 @@ def _open_request(managed: ManagedCertificate) -> bytes:
     return managed.pending.request if managed.pending and managed.pending.status == IN_PROGRESS else b""
 
 
+def _propose_request(merge: Merge, other: ManagedCertificate) -> bool:
+    assert other.pending is not None
+    origin = Origin(_key_path(other, 0), other.pending.created)
+    doubt = "the primary may have deleted its pending version on purpose"
+    return merge.propose_addition(origin, detail="a version was requested", doubt=doubt)
+
+
+def _has_serving_disabled(merge: Merge, serving: ManagedCertificate, theirs: dict[int, Version]) -> bool:
+    """Return whether an enabled later version would undo that the primary disabled the certificate."""
+    if merge.context.after_restore or not serving.latest:
+        return False
+    return theirs[serving.latest].enabled and not serving.current.enabled
+
+
 async def _merge_versions(merge: Merge, serving: ManagedCertificate, other: ManagedCertificate) -> None:
     ours = await _versions(merge.serving, serving)
     theirs = await _versions(merge.other, other)
@@ -132,13 +161,16 @@ async def _merge_versions(merge: Merge, serving: ManagedCertificate, other: Mana
     later = sorted(theirs.keys() - ours.keys())
     if later and merge.propose(Step.ADOPT, f"version {format_ranges(later)} was created"):
         await _copy_keys(merge, other, serving, later)
-        merged = _with_adopted(merge, merged, {number: theirs[number] for number in later})
+        added = {number: theirs[number] for number in later}
+        if _has_serving_disabled(merge, serving, theirs):
+            added = {number: replace(version, enabled=False) for number, version in added.items()}
+        merged = _with_adopted(merge, merged, added)
         merged = replace(merged, latest=other.latest)
         if other.pending and other.pending.request == _open_request(serving) != _open_request(other):
             merged = replace(merged, pending=other.pending)
     is_known = serving.pending is not None and serving.pending.request == _open_request(other)
     has_request = bool(_open_request(other)) and not is_known and await merge.other.get(_key_path(other, 0)) is not None
-    if has_request and not _open_request(serving) and merge.propose(Step.ADOPT, "a version was requested"):
+    if has_request and not _open_request(serving) and _propose_request(merge, other):
         await _copy_keys(merge, other, serving, (0,))
         merged = replace(merged, pending=other.pending)
     retired = [number for number in shared if ours[number].enabled and not theirs[number].enabled]
@@ -224,6 +256,7 @@ MANAGED_CERTIFICATES = MergeRule(
     kind="key",
     owned=(_FOLDER, *_BULK, _WITHHELD, _PURGED, f"{store.DUE}/", f"{store.MOVING}/", f"{LEFTOVER}/"),
     bulk=_BULK,
+    attached=(*_BULK, f"{store.DUE}/", f"{store.MOVING}/"),
     split=_split,
     merge=_merge,
 )

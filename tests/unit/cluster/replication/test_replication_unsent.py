@@ -65,7 +65,7 @@ async def test_writes_deletions_and_revocations_are_listed_and_reapplied() -> No
     listed = await sites.listed()
     assert listed.items() >= {
         (f"auth/token/accessors/{stolen['accessor']}", "revoke pending"),
-        (f"auth/token/accessors/{issued['accessor']}", "write pending"),
+        (f"auth/token/accessors/{issued['accessor']}", "write conflict"),
         ("secret/gone", "delete pending"),
         ("secret/updated", "write pending"),
         ("v1/x", "write pending"),
@@ -79,7 +79,8 @@ async def test_writes_deletions_and_revocations_are_listed_and_reapplied() -> No
     assert (await sites.unsent.read_secret("v1/x"))["data"] == {"a": "1"}
     assert (await sites.unsent.read_secret("secret/updated"))["data"] == {"a": "2"}
 
-    assert not (await sites.unsent.apply()).skipped
+    [skipped] = (await sites.unsent.apply()).skipped
+    await sites.unsent.apply(skipped["path"], force=True)
     assert await sites.listed() == {}
     with pytest.raises(Unauthenticated):
         await paris.ask("read", "auth/token/lookup-self", token=stolen["client_token"])
@@ -455,6 +456,8 @@ async def test_a_revocation_by_prefix_is_reapplied_before_its_cleanup(monkeypatc
     kept += [await issue(london), await issue(paris)]
 
     await sites.unsent.apply("auth/token")
+    assert not any([await is_valid(paris, token) for token in revoked])
+    await sites.unsent.apply("auth/token", force=True)
 
     assert [await is_valid(paris, token) for token in revoked + kept] == [False] * 6 + [True] * 3
     assert not (await sites.unsent.list_changes("auth/token")).changes
@@ -466,7 +469,7 @@ async def test_a_reapplied_token_does_not_survive_a_revocation_by_prefix_at_the_
     await sites.promote()
     await london.ask("update", "sys/leases/revoke-prefix/auth/token/create/other")
     token = await issue(london)
-    await sites.unsent.apply("auth/token")
+    await sites.unsent.apply("auth/token", force=True)
     assert await is_valid(paris, token)
 
     await paris.ask("update", "sys/leases/revoke-prefix/auth/token/create/app")

@@ -265,7 +265,7 @@ async def test_interrupted_adoption_does_not_recreate_a_deleted_token(monkeypatc
 async def test_former_primary_prunes_the_markers_and_nothing_returns(is_former_primary: bool) -> None:
     sites = await start()
     tokens = [(await sites.london.auth("auth/token/create", {"policies": "default"}))["client_token"] for _ in "abc"]
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     await sites.paris.ask("update", "auth/token/revoke", {"token": tokens[0]})
     sites.knows_creations = is_former_primary
     await sites.unsent.prune_markers()

@@ -233,7 +233,7 @@ async def test_token_that_was_applied_and_then_revoked_does_not_return() -> None
     sites = await start()
     await sites.promote()
     issued = await sites.london.auth("auth/token/create", {"policies": ["default"]})
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     await write(sites.paris, "auth/token/revoke", token=issued["client_token"])
     assert not (await sites.unsent.apply()).applied
     assert await sites.listed() == {f"auth/token/accessors/{issued['accessor']}": "write conflict"}
@@ -267,7 +267,7 @@ async def test_objects_without_a_known_creation_need_force() -> None:
     sites = await failover_with_objects(are_common=False)
     sites.knows_creations = False
     conflicts = {path for path, status in (await sites.listed()).items() if status == "write conflict"}
-    assert conflicts == {"sys/policies/acl/reader", "secret/"}
+    assert conflicts == {"sys/policies/acl/reader", "secret/", "plain/x"}
     await sites.unsent.apply(force=True)
     assert await sites.listed() == {}
 
