@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +14,9 @@ from holdfast.core.plugin.fields import NotNull, not_null
 from holdfast.core.plugin.helpers.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
 from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.internal.contract import Compute
 from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
+from holdfast.core.plugin.internal.merging import MergeContext
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import PADDINGS, Cipher, check_context, cipher
 from holdfast.engines.transit.deferred import deferred, used
@@ -23,7 +25,7 @@ from holdfast.engines.transit.key_creation import create_key
 from holdfast.engines.transit.key_types import DEFAULT, TYPES, Family, TypeName
 from holdfast.engines.transit.keyring import Key
 from holdfast.engines.transit.limits import CIPHERTEXT_BYTES_MAX, DATA_BYTES_MAX, check_item_size
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _PREFIX = re.compile(r"vault:v([0-9]{1,9}):", re.ASCII)
 
@@ -140,6 +142,28 @@ async def data_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response
     return Response(data=data)
 
 
+async def check_decrypts(hsm: Hsm, context: MergeContext, view: StorageView, name: str, ciphertext: bytes) -> None:
+    """Decrypt the value of a KV secret for a merge, and discard the result.
+
+    Raises FailedPrecondition if the key version is missing or retired, and InvalidArgument if it is another one.
+    """
+    key = await store.find(view, name)
+    version, text = split_version_prefix(ciphertext.decode(), "ciphertext")
+    if key is None or version not in key.versions or version < key.min_decryption:
+        raise FailedPrecondition("the key version is missing or retired")
+    key.check_use(version, attributes.DECRYPT, context.now)
+    version_cipher = await _load_cipher(hsm, view, key, version, context.random_bytes, context.generate)
+    await version_cipher.decrypt(base64.b64decode(text), context=b"", associated=b"", padded="")
+
+
+async def _load_cipher(
+    hsm: Hsm, view: StorageView, key: Key, version: int, random_bytes: Callable[[int], bytes], compute: Compute
+) -> Cipher:
+    if key.versions[version].hsm:
+        return HsmCipher(hsm, key, version, random_bytes, compute)
+    return cipher(key, version, await store.material(view, key, version), random_bytes, compute)
+
+
 async def key_exists(ctx: HandlerContext, view: StorageView) -> bool:
     """Return whether the key exists, which makes an encrypt request an update instead of a create."""
     return await store.find(view, ctx.fields["name"]) is not None
@@ -207,12 +231,11 @@ class _CipherCache:
         return associated
 
     async def _version(self, version: int) -> Cipher:
-        if version not in self._made and self._key.versions[version].hsm:
-            context = self._ctx.random_bytes, self._ctx.compute
-            self._made[version] = HsmCipher(self._hsm, self._key, version, *context)
         if version not in self._made:
-            secret = await store.material(self._view, self._key, version)
-            self._made[version] = cipher(self._key, version, secret, self._ctx.random_bytes, self._ctx.compute)
+            ctx = self._ctx
+            self._made[version] = await _load_cipher(
+                self._hsm, self._view, self._key, version, ctx.random_bytes, ctx.compute
+            )
         return self._made[version]
 
 

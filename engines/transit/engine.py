@@ -34,7 +34,7 @@ from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.attention import CHECKS
 from holdfast.engines.transit.key_rotation import rotate_due
 from holdfast.engines.transit.keyring import Key
-from holdfast.engines.transit.merging import MERGE_RULES
+from holdfast.engines.transit.merging import create_merge_rules
 from holdfast.engines.transit.name_conflicts import RENAME
 from holdfast.engines.transit.presentation import PRESENTATION
 from holdfast.engines.transit.store import DELETED, KEYS, hsm_keys
@@ -44,7 +44,6 @@ class TransitEngine:
     """The transit secrets engine. Keys are stored in the mount's storage view or in the HSM."""
 
     type = "transit"
-    merge_rules = MERGE_RULES
     help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
     presentation = PRESENTATION
     period_s = 60.0
@@ -57,6 +56,7 @@ class TransitEngine:
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()
+        self.merge_rules = create_merge_rules(self._hsm)
         self._planned: dict[str, bytes] = {}
         """The HSM object ids reserved for pending rotations, by label (see `hsm.rotate`)."""
         self._paths = with_effects((*_PATHS, *_hsm_capable_paths(self._hsm)), effects.EFFECTS)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Collection
+from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
 from holdfast.common.number_ranges import format_ranges
 from holdfast.core.plugin import StorageView, records
-from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, label_of
+from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, Hsm, label_of
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS, Attributes
 from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
@@ -25,6 +26,7 @@ from holdfast.core.plugin.internal.merging import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.engines.transit import store
+from holdfast.engines.transit.encryption import check_decrypts
 from holdfast.engines.transit.key_creation import check_restorable, generate_version, new_id, with_separate_cbc
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
 from holdfast.engines.transit.soft_delete import PURGE, DeletedKey, decode_deleted
@@ -508,16 +510,16 @@ async def _save(merge: Merge, before: _Stored | None, after: _Stored, secrets: d
         view.put(entry_at(PURGE, after.deletion.purged, merge.name), b"")
 
 
-MERGE_RULES = (
-    MergeRule(
+def create_merge_rules(hsm: Hsm) -> tuple[MergeRule, ...]:
+    """Return the engine's `merge_rules`."""
+    keys = MergeRule(
         kind="key",
         owned=(_LIVE, _DELETED, _MATERIAL, f"{store.DUE}/", f"{PURGE}/", f"{LEFTOVER}/"),
         bulk=(_MATERIAL,),
         attached=(_MATERIAL, f"{store.DUE}/", f"{PURGE}/"),
         split=_split,
         merge=_merge,
-    ),
-    SETTINGS_RULE,
-    mount_key_rule("wrapping", "wrapping_key"),
-    mount_key_rule("config/backup-key", "sealed-backup"),
-)
+        check_decrypts=partial(check_decrypts, hsm),
+    )
+    backup_key = mount_key_rule("config/backup-key", "sealed-backup")
+    return keys, SETTINGS_RULE, mount_key_rule("wrapping", "wrapping_key"), backup_key

@@ -59,6 +59,19 @@ class Origin:
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
+class Ciphertext:
+    """A value of a merge that only a transit key makes readable."""
+
+    key: str
+    """As "<mount>/<name>"."""
+    data: bytes
+    is_served: bool
+    """Whether it becomes the current value, or overwrites another."""
+    is_stored: bool
+    """Whether the serving history has it already."""
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
 class Histories:
     """A mount in two histories."""
 
@@ -110,6 +123,8 @@ class Merge(Histories):
     proposed: list[tuple[Step, str]] = field(default_factory=list)
     adopted: list[Origin] = field(default_factory=list)
     """The origins of the objects that `propose_addition` let the rule add."""
+    ciphertexts: list[Ciphertext] = field(default_factory=list)
+    """Nothing of the merge is written unless the serving history can decrypt these."""
     disabled: set[str] = field(default_factory=set)
     """The records that a repair disabled instead of deleting them, if they cannot show that to a further restore.
 
@@ -233,6 +248,8 @@ class MergeRule:
     """Those of `bulk` whose records take effect one by one. `merge` adds them by path, after `added_until`."""
     protects: Callable[[Histories, str], Awaitable[bool]] | None = None
     """Returns whether a record that the rule does not own must not be copied either."""
+    check_decrypts: Callable[[MergeContext, StorageView, str, bytes], Awaitable[None]] | None = None
+    """Decrypts with a named key. Raises InvalidArgument only if the key has other material than the ciphertext's."""
     copies_unprotected: bool = False
     """Whether `unsent apply` copies even the owned records, unless `protects` objects."""
     retires_unforced: bool = False

@@ -10,6 +10,7 @@ from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.merging import (
     MAY_BE_REMOVED,
     ChangedObject,
+    Ciphertext,
     Merge,
     MergeContext,
     MergeRule,
@@ -63,6 +64,7 @@ class MergePlan:
     pages: Sequence[Page] = ()
     disabled: Sequence[str] = ()
     """`Merge.disabled`, as storage paths."""
+    ciphertexts: Sequence[Ciphertext] = ()
     warnings: Sequence[str] = ()
     consequences: Mapping[Step, str] = field(default_factory=dict)
 
@@ -112,6 +114,7 @@ async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: 
         remaining=remaining,
         pages=pages,
         disabled=disabled,
+        ciphertexts=merge.ciphertexts,
         warnings=merge.warnings,
         consequences=merge.consequences,
     )

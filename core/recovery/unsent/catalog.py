@@ -33,6 +33,7 @@ from holdfast.core.recovery.unsent.change import Change, Plan, plan_records
 from holdfast.core.recovery.unsent.markers import APPLIED
 from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.core.recovery.unsent.retained import Retained
+from holdfast.core.recovery.unsent.transit_keys import TransitKeys
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
@@ -175,6 +176,11 @@ class Catalog:
             is_removed |= table is not None and tables.find_mount(table, uuid) is None
         return MergedArea(self._retained, area, paths, rules, self._context, is_new=is_new, is_removed=is_removed)
 
+    def _mount_at(self, scope: Scope, area: str) -> MergedArea:
+        name = f"mount/{area.rpartition('/')[2]}"
+        paths = self._areas.get((area, scope.uuid, name), [])
+        return self._merged(area, scope, name, paths, self._rules(area, scope, name))
+
     def _is_new_namespace(self, scope: Scope) -> bool:
         return self._retained.is_new(scope.shared(MOUNTS_NAME)) and scope != ROOT
 
@@ -227,8 +233,11 @@ class Catalog:
                 yield self._change(f"{mount_path}{path.removeprefix('~')}/object", "obligation", report)
         merged = self._merged(area, scope, name, paths, self._rules(area, scope, name))
         yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged))
+        plan_object = partial(
+            merged.plan_object, provide_keys=TransitKeys(scope, partial(self._mount_at, scope)).provide
+        )
         async for rule, changed in merged.split(txn):
-            plan = partial(self._plan_object, scope, uuid, partial(merged.plan_object, rule, changed))
+            plan = partial(self._plan_object, scope, uuid, partial(plan_object, rule, changed))
             yield self._of_object(mount_path, rule, changed, plan)
 
     async def _of_store(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -17,6 +17,7 @@ from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.internal.merging import (
     COMPARED,
     ChangedObject,
+    Ciphertext,
     Merge,
     MergeContext,
     MergeRule,
@@ -27,12 +28,15 @@ from holdfast.core.plugin.internal.merging import (
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.core.recovery.merge.draft import Draft
-from holdfast.core.recovery.merge.planning import plan_merge
+from holdfast.core.recovery.merge.planning import MergePlan, Page, plan_merge
 from holdfast.core.recovery.unsent.change import Plan, add_once, plan_records
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.root_credentials import RootCredentials
 from holdfast.core.shares.queue import Tenant
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
+
+ProvideKeys = Callable[[Plan | None, Sequence[Ciphertext], Transaction], Awaitable[Plan | None]]
 
 _COMPLETED = "merged"
 """The folder of a mount that marks what was added, so that repeating the command revives nothing."""
@@ -83,6 +87,7 @@ class MergedArea:
         self._rules = [rule for rule in rules if rule.after_failover]
         self._context = context
         self._paths = paths
+        self._keys: dict[str, tuple[MergeRule, ChangedObject]] | None = None
 
     async def _decrypt(self) -> Records:
         return {path: self._retained.value(f"{self._area}/{path}") async for path in paced(self._paths)}
@@ -137,10 +142,46 @@ class MergedArea:
         digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, unsent))).hexdigest()
         return f"{self._area}/{_COMPLETED}/{digest[:32]}"
 
+    async def check_decrypts(self, name: str, data: bytes, txn: Transaction, pages: Sequence[Page] | None) -> None:
+        """Raise unless a key of this mount decrypts, after these writes. None stands for all unsent records."""
+        if pages is None:
+            records = await self._decrypt()
+        else:
+            writes = (write for page in pages for write in page.writes.items())
+            records = {path.removeprefix(f"{self._area}/"): record for path, record in writes}
+        check = next((rule.check_decrypts for rule in self._rules if rule.check_decrypts), None)
+        if check is None:
+            raise FailedPrecondition("the mount has no transit keys")
+        await check(self._context, Draft(lambda: txn, self._area, records).view, name, data)
+
+    async def plan_key_adoption(self, name: str, txn: Transaction) -> Sequence[Page]:
+        """Return the writes that `unsent apply` makes without any flag for a key of this mount."""
+        if self._keys is None:
+            self._keys = {one.name: (rule, one) async for rule, one in self.split(txn) if rule.check_decrypts}
+        if name not in self._keys:
+            return ()
+        _, plan = await self._plan(*self._keys[name], txn, replace(self._context, permitted={Step.ADOPT}))
+        return () if plan is None else plan.pages or ()
+
     async def plan_object(
-        self, rule: MergeRule, changed: ChangedObject, txn: Transaction, mount_options: Mapping[str, str] | None = None
+        self,
+        rule: MergeRule,
+        changed: ChangedObject,
+        txn: Transaction,
+        mount_options: Mapping[str, str] | None = None,
+        *,
+        provide_keys: ProvideKeys | None = None,
     ) -> Plan | None:
         """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
+        merged, plan = await self._plan(rule, changed, txn, replace(self._context, mount_options=mount_options or {}))
+        if not merged.ciphertexts:
+            return plan
+        assert provide_keys is not None, "only a mount has encrypted values"
+        return await provide_keys(plan, merged.ciphertexts, txn)
+
+    async def _plan(
+        self, rule: MergeRule, changed: ChangedObject, txn: Transaction, context: MergeContext
+    ) -> tuple[MergePlan, Plan | None]:
         markers: dict[Step, str] = {}
         progress_path = None
         if rule.marks_adoption:
@@ -148,18 +189,23 @@ class MergedArea:
             markers = {step: f"{prefix}-{step}" for step in _ONCE}
             progress_path = f"{prefix}-progress"
         context = replace(
-            self._context,
+            context,
             synced=self._synced(),
             is_new=self._is_new_object,
-            mount_options=mount_options or {},
-            permitted={*self._context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
+            permitted={*context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
             completed=[step for step, path in markers.items() if await txn.get(path) is not None],
         )
         merged = await plan_merge(rule, changed, txn, self._area, context, progress_path=progress_path)
+        return merged, self._to_plan(rule, changed, merged, markers)
+
+    def _to_plan(
+        self, rule: MergeRule, changed: ChangedObject, merged: MergePlan, markers: Mapping[Step, str]
+    ) -> Plan | None:
         steps = {step for step, _ in (*merged.taken, *merged.remaining)}
         if not steps:
             return None
-        if changed.is_deletion and self._is_removed and merged.taken and Step.RETIRE not in context.permitted:
+        is_forced = rule.retires_unforced or Step.RETIRE in self._context.permitted
+        if changed.is_deletion and self._is_removed and merged.taken and not is_forced:
             return Plan("delete", conflict="its mount or namespace was removed, and it may have been deleted with that")
         plan = Plan("write", pages=merged.pages, shares_batch=rule.shares_batches and len(merged.pages) == 1)
         if changed.is_deletion or steps == {Step.RETIRE}:

@@ -15,7 +15,7 @@ from holdfast.core.mounts.scope import RETAINED
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Records, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Ciphertext, Histories, Merge, MergeRule, Records, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.kv import records
@@ -137,6 +137,7 @@ async def _merge_versioned(histories: SecretHistories, conflict: str, settings: 
                 "the primary has deleted it with its resource policy: `unsent read` it, and write both again"
             )
     _apply_purge_protection(histories, outcome, settings)
+    await _declare_ciphertexts(merge, outcome)
     if await _differs(histories, outcome) and _propose(histories, conflict):
         await _store(histories, outcome, settings)
     if outcome.omitted:
@@ -150,6 +151,22 @@ async def _is_complete(merge: Merge, outcome: Outcome) -> bool:
     if secret.guarded and outcome.policy is None:
         paths.append(f"policy/{secret.id}")
     return all([await merge.serving.get(path) is not None async for path in paced(paths)])
+
+
+async def _declare_ciphertexts(merge: Merge, outcome: Outcome) -> None:
+    secret = outcome.secret
+    for number in secret.stored_versions():
+        version = secret.versions[number]
+        if not version.key:
+            continue
+        stored = await merge.serving.get(records.version_data_key(secret, number))
+        data = outcome.data.get(number, stored)
+        is_current = number == secret.current and version.readable(merge.context.now)
+        if data is not None and data != stored:
+            is_served = is_current or stored is not None
+            merge.ciphertexts.append(Ciphertext(key=version.key, data=data, is_served=is_served, is_stored=False))
+        elif data is not None and is_current and data in merge.changed.values():  # 0.8.0 applied it without its key
+            merge.ciphertexts.append(Ciphertext(key=version.key, data=data, is_served=False, is_stored=True))
 
 
 def _apply_purge_protection(histories: SecretHistories, outcome: Outcome, settings: MountSettings) -> None:
