@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from holdfast.auth.approle.creations import SECRET_IDS
 from holdfast.auth.approle.imports import import_path
 from holdfast.auth.approle.merging import MERGE_RULES
 from holdfast.auth.approle.records import (
@@ -56,6 +57,7 @@ class ApproleMethod:
 
     type = "approle"
     merge_rules = MERGE_RULES
+    creations = SECRET_IDS
     presentation = EnginePresentation(
         response_fields=(
             *masked("secret_id"),

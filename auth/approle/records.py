@@ -81,6 +81,8 @@ class SecretId(Redacted, frozen=True, kw_only=True):
     format: int = 1
     vault_hmac: str = ""
     """The hash under which Vault would store it, for a rollback. Empty if release 0.4.0 or earlier wrote it."""
+    creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Who generated it (`core/plugin/internal/creations.py`). Stored from feature level 8."""
 
     @property
     def expires(self) -> datetime | None:

@@ -33,6 +33,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, Networks, inside
 from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.creations import creators_of
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -162,6 +163,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         cidrs=ctx.data["cidr_list"],
         token_cidrs=ctx.data["token_bound_cidrs"],
         vault_hmac=hashed.vault_hmac(role, secret),
+        creators=await creators_of(ctx.caller, view),
     )
     await store(view, role, digest, record)
     warnings: tuple[str, ...] = ()

@@ -39,6 +39,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     tokens: the storage prefix of that token's store.
     token_expires_at: the expiration of an owning batch token. `token` is then its parent, if any.
     auth_mount: the UUID of the auth method that issued an owning batch token. Disabling it revokes the lease.
+    entity_id: the entity of the owning token, or "". From feature level 8.
     mount: the UUID of the issuing mount.
     mount_type, mount_path, mount_view, options: the mount's properties when the lease was issued.
     generation: the number of prefix revocations before the lease was issued.
@@ -66,6 +67,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     token: str = ""
     token_expires_at: datetime | None = msgspec.field(default=None, name="token_ends")
     auth_mount: str = ""
+    entity_id: str | msgspec.UnsetType = msgspec.UNSET
     renewed: datetime | None = None
     renewable: bool = True
     options: dict[str, str] = {}

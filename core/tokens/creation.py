@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
     TokenType,
 )
 from holdfast.core.plugin.forms import Metadata, Policies
+from holdfast.core.plugin.internal.creations import Creators, creators_of
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import global_store, roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
@@ -115,7 +116,7 @@ async def create_token(
     ctx = await with_token_tuning(ctx, tree.view(ctx.scope.shared()))
     rules = rules or (VaultGrantRules if ctx.vault_mode else GrantRules)
     grant = rules(ctx, parent.entry, role).derive(orphan=orphan)
-    entry = _entry(ctx, parent, role, grant)
+    entry = _entry(ctx, parent, role, grant, await creators_of(ctx.caller, view))
     ancestors = await store.load_ancestors(view, entry)
     if len(ancestors) >= store.DEPTH_MAX:
         raise FailedPrecondition(
@@ -214,7 +215,9 @@ def auth_of(entry: TokenEntry, now: datetime, token: str, identity_policies: Seq
     }
 
 
-def _entry(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None, grant: Grant) -> TokenEntry:
+def _entry(
+    ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None, grant: Grant, creators: Creators
+) -> TokenEntry:
     is_batch = grant.type is TokenType.BATCH
     orphan = grant.orphan or ctx.caller.scope != ctx.scope
     renewable = ctx.data["renewable"] and (role is None or role.renewable)
@@ -238,4 +241,5 @@ def _entry(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | No
         metadata=ctx.data["meta"] or {},
         path=f"auth/token/{ctx.path}" + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
         max_ttl_s=ctx.longest_ttl_s,
+        creators=creators,
     )

@@ -14,6 +14,8 @@ ROOT_POLICY = "root"
 DEFAULT_TTL_S = LONGEST_TTL_S
 """The TTL of a token for which nothing else sets one."""
 
+_CREATION_PATHS = ("auth/token/create", "auth/token/access-key")
+
 
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     """A stored token. Durations are in seconds; 0 means unset.
@@ -62,6 +64,13 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The number of revocations by prefix that preceded the token (`revoked_prefixes.py`); unset for none."""
     initial_uses: int | msgspec.UnsetType = msgspec.UNSET
     """The use limit at creation, which Vault reports at a renewal; unset for none or one."""
+    creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Who created it with another token (`plugin/internal/creations.py`). Stored from feature level 8."""
+
+    @property
+    def has_unknown_creator(self) -> bool:
+        """Whether another token created it, and nothing records whose that was."""
+        return self.creators is msgspec.UNSET and self.path.startswith(_CREATION_PATHS)
 
     @property
     def expires(self) -> datetime | None:

@@ -15,6 +15,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.internal.contract import Engine, HandlerContext, StorageView
+from holdfast.core.plugin.internal.creations import Creations
 from holdfast.core.plugin.internal.inventory import NO_INVENTORY, Inventory
 from holdfast.core.plugin.internal.merging import MergeRule
 from holdfast.core.plugin.internal.probes import Probe
@@ -83,6 +84,8 @@ class Hooks:
     """See `merging.py`."""
     removals: Removals | None = None
     """See `removals.py`."""
+    creations: Creations | None = None
+    """See `creations.py`."""
     connection_probe: Probe | None = None
     """See `probes.py`."""
     deferrable_folder: str = ""
@@ -107,6 +110,8 @@ def resolve_hooks(engine: Engine) -> Hooks:
         declared.pop("external_state", None)
     if not isinstance(declared.get("inventory"), Inventory):
         declared.pop("inventory", None)
+    if not isinstance(declared.get("creations"), Creations):
+        declared.pop("creations", None)
     if not isinstance(declared.get("removals"), Removals):
         declared.pop("removals", None)
     else:
