@@ -54,6 +54,7 @@ from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.recovery.restore.engine import RepairEngine
 from holdfast.core.recovery.restore.passwords import RunSubrequest
+from holdfast.core.removal.engine import RemovalEngine
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.strict_requests.engine import strict_requests_mount
 from holdfast.core.tokens.batch import BatchTokens
@@ -161,6 +162,7 @@ def build_router(
             *lease_mounts(engines, plugins.methods, guards.check_side_effects, guards.other_clusters),
             *AuditSearchEngine(search).mounts(),
             *AccessAnalysisEngine(analysis).mounts(),
+            *RemovalEngine(engines, plugins.methods, search, guards.other_clusters).mounts(),
             *validation_mounts(policies),
             vault_mode_mount(analysis),
             strict_requests_mount(),

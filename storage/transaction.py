@@ -465,6 +465,29 @@ class Transaction:
             after = page[-1][0]
             await asyncio.sleep(0)
 
+    async def scan_records(self, path: str) -> AsyncIterator[list[tuple[str, bytes]]]:
+        """Yield the paths and plaintexts of the committed records at any depth below a path, a page at a time.
+
+        This is several times faster than `list` and `get`. Nothing is retained, or becomes a precondition.
+        """
+        self._listed = True
+        parent = self._barrier.physical(path)
+        after = b""
+        while page := await self._reader.children(parent, after, _COMPARED_AT_ONCE):
+            segments = [segment for segment, _, _ in page]
+            paths = [f"{path}/{name}" for name in self._barrier.open_segments(parent, segments)]
+            keys = [parent + segment for segment in segments]
+            try:
+                values = self._barrier.decrypt_all(keys, await self._reader.values(keys))
+            except UnknownTerm:
+                values = [(await Transaction._opened(self, key))[1] for key in keys]
+            yield [(below, value) for below, value in zip(paths, values, strict=True) if value is not None]
+            for below, (_, _, has_children) in zip(paths, page, strict=True):
+                if has_children:
+                    async for records in self.scan_records(below):
+                        yield records
+            after = segments[-1]
+
     @property
     def undisturbed(self) -> bool:
         """Whether nothing was applied since this transaction began. A cheaper, sufficient condition for `unchanged`."""

@@ -45,6 +45,7 @@ COMMANDS = {
     "operator": f"{_HERE}.operator.commands:operator",
     "patch": f"{_HERE}.commands.logical:patch",
     "path-help": f"{_HERE}.commands.path_help:path_help",
+    "person": f"{_HERE}.commands.person:person",
     "plugin": f"{_HERE}.commands.plugin:plugin",
     "policy": f"{_HERE}.commands.policy:policy",
     "print": f"{_HERE}.commands.print_token:print_",

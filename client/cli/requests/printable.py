@@ -36,6 +36,8 @@ _LOCAL = (
     "operator raft recover inspect",
     "operator raft recover plan",
     "operator upgrade-check",
+    "person remove",
+    "person status",
     "policy fmt",
     "proxy",
     "run",

@@ -31,7 +31,7 @@ _NAMESPACE_SERVICES = re.compile("KvService|LogicalService")
 
 _QUERIES = re.compile(
     r"auth/token/lookup.*|sys/(capabilities.*|leases/lookup|why-denied|policy-validate|access-analysis/.*|audit-hash.*)"
-    r"|sys/(audit-search.*|kv/search)"
+    r"|sys/(audit-search.*|kv/search|person-removal/(search|preview))"
 )
 """The paths whose writes only ask a question."""
 

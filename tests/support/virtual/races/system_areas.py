@@ -102,6 +102,9 @@ _ENTITIES = [
     delete("identity/group/name/inner").undone(),
     delete("identity/group/name/outer").undone(),
     delete("identity/entity/id/<ada-entity>").undone(),
+    write("sys/person-removal/search", person="ada"),
+    write("sys/person-removal/preview", person="ada"),
+    write("sys/person-removal/start", person="ada").undone(),
     delete("sys/auth/approle"),
 ]
 

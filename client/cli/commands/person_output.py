@@ -1,0 +1,190 @@
+"""Formats the responses of `sys/person-removal` as text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from holdfast.client.cli.commands.audit_search import log_table, short_time
+
+_Data = Mapping[str, Any]
+
+_UNKNOWN_OWNER = {
+    "orphan_token": "orphan token",
+    "access_key": "access key",
+    "secret_id": "secret ID",
+    "rotation": "rotation",
+    "batch_token_lease": "batch token lease",
+}
+
+
+def title_of(person: _Data) -> str:
+    """Return a person's readable name beside their ID."""
+    namespace = f" in {person['namespace']}" if person["namespace"] else ""
+    return f"{person['readable_name'] or 'the entity'} ({person['id']}{namespace})"
+
+
+def format_matches(matches: Sequence[_Data]) -> str:
+    """Format the entities that have the same name."""
+    rows = [
+        [
+            one["id"],
+            one["readable_name"] or one["name"],
+            one["namespace"] or "/",
+            " ".join(one["auth_methods"]),
+            one["matched_by"],
+            one["disabled"],
+        ]
+        for one in matches
+    ]
+    return log_table(["ID", "Name", "Namespace", "Auth Methods", "Matched By", "Disabled"], rows)
+
+
+def format_preview(preview: _Data, *, revokes_created: bool) -> str:
+    """Format what a removal would revoke, and what it would leave."""
+    person = preview["person"]
+    totals = preview["totals"]
+    methods = ", ".join(person["auth_methods"]) or "no auth method"
+    summary = (
+        f"Person: {title_of(person)}, with {methods}{', already disabled' if person['disabled'] else ''}\n"
+        f"A removal disables the entity, revokes {_count(totals['tokens'], 'token')} with their children and"
+        f" {_count(totals['leases'], 'lease')}, and deletes {_count(totals['subscriptions'], 'subscription')}."
+    )
+    sections = [summary]
+    if tokens := preview["tokens"]:
+        rows = [[one["path"], one["accessor"], _expiry(one)] for one in tokens]
+        sections.append(log_table(["Token From", "Accessor", "Expires"], rows))
+    if leases := preview["leases"]:
+        sections.append(log_table(["Lease", "Expires"], [[one["lease_id"], _expiry(one)] for one in leases]))
+    if subscriptions := preview["subscriptions"]:
+        sections.append(log_table(["Subscription"], [[path] for path in subscriptions]))
+    return "\n\n".join([*sections, format_remains(preview, revokes_created=revokes_created)])
+
+
+def format_remains(preview: _Data, *, revokes_created: bool = False) -> str:
+    """Format what a person created and may have copied, and what cannot be known."""
+    sections = [
+        _format_created(preview, revokes_created=revokes_created),
+        _format_secrets(preview),
+        _format_certificates(preview),
+        "\n".join(f"Not known: {doubt}." for doubt in _list_doubts(preview)),
+    ]
+    return "\n\n".join(filter(None, sections))
+
+
+def format_progress(status: _Data) -> str:
+    """Format what a removal is doing, in one line."""
+    revoked = status["revoked"]
+    match status["state"]:
+        case "scanning":
+            return f"Searching for their tokens and leases: {status['scanned']:,} records so far"
+        case "revoking":
+            return f"Revoking: {_count(revoked['tokens'], 'token')} so far"
+        case "waiting_for_leases":
+            failing = sum(bool(lease["failed_attempts"]) for lease in status["pending_leases"])
+            return "Waiting for their leases to be revoked" + (
+                f": {failing} failed, and will be retried" * bool(failing)
+            )
+        case "waiting_for_clusters":
+            return f"Waiting for {', '.join(status['unconfirmed_clusters'])}"
+        case "incomplete":
+            return (
+                f"{_count(status['unreadable'], 'record')} could not be read: see `holdfast operator diagnose`, and"
+                " repeat the removal after the repair"
+            )
+    return str(status["state"])
+
+
+def format_status(status: _Data) -> str:
+    """Format the result of a removal, or how far it has come."""
+    person = status["person"]
+    revoked = status["revoked"]
+    if not person["disabled"]:
+        summary = f"The entity of {title_of(person)} was enabled again after its removal."
+    elif status["state"] == "complete":
+        summary = f"Removed {title_of(person)}."
+    else:
+        summary = (
+            f"Disabled {title_of(person)}, but the removal is not complete. {format_progress(status)}.\n"
+            f"Follow it with `holdfast person status {person['id']}`."
+        )
+    counts = [_count(revoked["tokens"], "token"), _count(revoked["leases"], "lease")]
+    if status["revoke_created"]:
+        counts.append(f"{revoked['created']:,} of the objects that they created")
+    verb = "Revoked" if status["state"] in ("complete", "waiting_for_clusters") else "Revoked or queued"
+    lines = [summary, f"{verb} in this cluster: {', '.join(counts)}."]
+    lines += [f"Deleted the subscription {path}." for path in status["deleted_subscriptions"]]
+    if clusters := status["unconfirmed_clusters"]:
+        lines.append(f"Not confirmed by {', '.join(clusters)}: see `holdfast operator replication status`.")
+    if leases := status["pending_leases"]:
+        rows = [[one["lease_id"], one["failed_attempts"], one["error"]] for one in leases]
+        lines += ["", log_table(["Pending Lease", "Failed Attempts", "Last Error"], rows)]
+    return "\n".join(lines)
+
+
+def _format_created(preview: _Data, *, revokes_created: bool) -> str:
+    if not preview["created"]:
+        return "Created by them: none found."
+    advice = (
+        "will be revoked too"
+        if revokes_created
+        else "may serve an application, and stay unless you add -revoke-created"
+    )
+    rows = [[one["kind"].replace("_", " "), one["path"], one["accessor"], _expiry(one)] for one in preview["created"]]
+    return f"Created by them. These {advice}:\n" + log_table(["Kind", "Path", "Accessor", "Expires"], rows)
+
+
+def _format_secrets(preview: _Data) -> str:
+    if not preview["secrets_read"]:
+        return f"Static secrets that they read: {_describe_absence(preview, 'secrets_read')}."
+    rows = [[one["namespace"] + one["path"], one["count"], short_time(one["last"])] for one in preview["secrets_read"]]
+    return "Static secrets that they read. Change these:\n" + log_table(["Path", "Reads", "Last"], rows)
+
+
+def _format_certificates(preview: _Data) -> str:
+    if not preview["certificates"]:
+        return f"Certificates that they obtained: {_describe_absence(preview, 'certificates')}."
+    rows = [
+        [one["namespace"] + one["path"], one["count"], short_time(one["last"]), " ".join(one["serial_numbers"])]
+        for one in preview["certificates"]
+    ]
+    table = log_table(["Path", "Count", "Last", "Serial Numbers"], rows)
+    return f"Certificates that they obtained. These stay valid unless they have a lease:\n{table}"
+
+
+def _describe_absence(preview: _Data, name: str) -> str:
+    audit = preview["audit"]
+    if preview[name] is None:
+        return "UNKNOWN, because no audit log was searched"
+    if not audit["complete"]:
+        return "none in the part of the audit log that was searched"
+    return f"none since {short_time(audit['start'])}"
+
+
+def _list_doubts(preview: _Data) -> Iterator[str]:
+    scan = preview["scan"]
+    if not scan["finished"]:
+        yield f"the search stopped after {scan['scanned']:,} records, so the lists are incomplete; a removal reads all"
+    if scan["unreadable"]:
+        yield f"the owner of {_count(scan['unreadable'], 'unreadable record')}: see `holdfast operator diagnose`"
+    for name, total in preview["totals"].items():
+        if total > len(preview[name]):
+            yield f"{total - len(preview[name]):,} more entries of the list '{name}' than are shown"
+    if unknown := preview["unknown_owner"]:
+        counts = ", ".join(_count(count, _UNKNOWN_OWNER.get(kind, kind)) for kind, count in unknown.items())
+        yield f"whether any of these is theirs, because they are imported or too old to record it: {counts}"
+    for gap in preview["audit"]["gaps"]:
+        period = f"from {short_time(gap['start'])} to {short_time(gap['end'])}"
+        yield f"their requests to {gap['node'] or 'all nodes'} {period}: {gap['message']}"
+    if preview["audit"]["truncated"]:
+        yield "some of their requests, because there are too many: shorten the period with -start and -end"
+    if clusters := preview["other_clusters"]:
+        yield f"what they created and read at {', '.join(clusters)}: repeat the command there with -dry-run"
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _expiry(item: _Data) -> str:
+    return short_time(item["expire_time"]) if item["expire_time"] else "never"

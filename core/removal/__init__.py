@@ -1,0 +1,1 @@
+"""Removes a person: disables their entity, and revokes what they hold in every cluster. See DESIGN.md."""

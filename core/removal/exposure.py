@@ -1,0 +1,179 @@
+"""Finds in the audit log what a person may have copied and no revocation takes back."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from holdfast.core.audit.hashing import KEY_PATH, Hasher
+from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.audit_search.engine import FULL_LIMIT_MAX
+from holdfast.core.audit_search.messages import SUCCESS, Filter, Gap, Group, Query, Result
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import Mount, find_mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin.names import paced, scan
+from holdfast.core.removal.holdings import Person
+from holdfast.proto.errors import NotFound
+from holdfast.storage.transaction import Transaction
+
+ITEMS_MAX = 1000
+
+_NOTHING = "(?!)"
+
+_STATIC_SECRETS: Mapping[str, str] = {
+    "kv": "(data|backup)/",
+    "database": "static-creds/",
+    "aws": "static-creds/",
+    "ldap": "static-cred/",
+    "transit": "export/(?!public-key/|certificate-chain/)|byok-export/|backup/",
+    "pki": "managed/(private|backup)/",
+    **dict.fromkeys(("gcp", "kubernetes", "rabbitmq", "ssh", "totp", "transform"), _NOTHING),
+}
+"""By mount type: the paths whose read returns a secret without a lease. Every read of another mount counts."""
+
+_CERTIFICATES: Mapping[str, str] = {
+    "pki": r"(issuer/[^/]+/|root/)?(issue|sign|sign-verbatim|sign-intermediate|sign-self-issued)(/|$)",
+    "ssh": r"(issuer/[^/]+/)?(issue|sign)/",
+}
+"""By mount type: the paths whose write returns a certificate."""
+
+_CORE_PATHS = ("sys/", "auth/", "identity/", "cubbyhole/")
+
+_GROUPING = ("namespace", "path", "operation")
+
+_SHORTEST_SEARCH_S = 0.1
+
+
+@dataclass(repr=False)
+class _Item:
+    """A path at which a person got something. mount: None if it was disabled or moved since."""
+
+    group: Group
+    scope: Scope | None
+    mount_path: str
+    mount: Mount | None
+
+    def describe(self) -> dict[str, Any]:
+        group = self.group
+        return {
+            "namespace": group.key[0],
+            "path": group.key[1],
+            "type": "" if self.mount is None else self.mount.type_name,
+            "count": group.count,
+            "first": group.first,
+            "last": group.last,
+        }
+
+
+class ExposureSearch:
+    """One search of this cluster's audit logs. deadline: on the event loop's clock."""
+
+    def __init__(
+        self, search: ClusterSearch, txn: Transaction, person: Person, period: tuple[str, str], deadline: float
+    ) -> None:
+        self._search = search
+        self._txn = txn
+        self._person = person
+        self._start, self._end = period
+        self._deadline = deadline
+        self._gaps: list[Gap] = []
+        self._is_searched = self._is_truncated = False
+
+    async def run(self) -> dict[str, Any]:
+        """Return the response's fields. The lists are None if no log was searched, which is not the same as empty."""
+        groups: dict[tuple[Any, ...], Group] = {}
+        for result in await self._search_each_id(Filter(), groupings=(_GROUPING,)):
+            for group in result.groups[0]:
+                if (known := groups.setdefault(group.key, group)) is not group:
+                    known.count += group.count
+                    known.first, known.last = min(known.first, group.first), max(known.last, group.last)
+        items = [await self._locate(groups[key]) async for key in paced(sorted(groups))]
+        secrets = [item.describe() for item in items if _is_static_secret(item)]
+        issued = [item for item in items if _is_certificate(item)]
+        certificates = [
+            item.describe() | {"serial_numbers": await self._find_serial_numbers(item)} for item in issued[:ITEMS_MAX]
+        ]
+        is_truncated = self._is_truncated or max(len(secrets), len(issued)) > ITEMS_MAX
+        return {
+            "secrets_read": secrets[:ITEMS_MAX] if self._is_searched else None,
+            "certificates": certificates if self._is_searched else None,
+            "audit": {
+                "start": self._start,
+                "end": self._end,
+                "complete": not (self._gaps or is_truncated),
+                "truncated": is_truncated,
+                "gaps": msgspec.to_builtins(self._gaps),
+            },
+        }
+
+    async def _search_each_id(self, filter_: Filter, **options: Any) -> list[Result]:
+        results: list[Result] = []
+        for entity_id in sorted(self._person.entity_ids):
+            if (remaining_s := self._deadline - asyncio.get_running_loop().time()) < _SHORTEST_SEARCH_S:
+                self._is_truncated = True
+                break
+            own = msgspec.structs.replace(filter_, entity_id=entity_id, outcome=SUCCESS)
+            query = Query(filter=own, start=self._start, end=self._end, **options)
+            result = await self._search.search(self._txn, self._person.scope, query, remaining_s)
+            self._gaps += [gap for gap in result.gaps if gap not in self._gaps]
+            self._is_searched |= bool(result.nodes)
+            self._is_truncated |= result.groups_truncated
+            results.append(result)
+        return results
+
+    async def _locate(self, group: Group) -> _Item:
+        namespace, path, _ = group.key
+        scope = (await stored_namespaces(self._txn)).scope(namespace)
+        table = None if scope is None else await find_mount_table(self._txn, scope)
+        try:
+            mount_path, mount, _ = ("", None, ()) if table is None else table.lookup(path.split("/"))
+        except NotFound:
+            mount_path, mount = "", None
+        return _Item(group, scope, mount_path, mount)
+
+    async def _find_serial_numbers(self, item: _Item) -> list[str]:
+        """Return a path's latest X.509 certificates. The log has only hashes, so the mount must have stored them."""
+        if item.scope is None or item.mount is None or item.mount.type != "pki":
+            return []
+        results = await self._search_each_id(Filter(path=item.group.key[1]), full=True, limit=FULL_LIMIT_MAX)
+        logged = {_logged_serial_number(entry.line) for result in results for entry in result.entries}
+        hasher = await self._txn.parsed(KEY_PATH, Hasher.load)
+        found = []
+        async for name in scan(self._txn, f"{item.mount.records(item.scope)}/certs"):
+            if asyncio.get_running_loop().time() > self._deadline:
+                self._is_truncated = True
+                break
+            serial_number = name.replace("-", ":")
+            if serial_number in logged or hasher.hash(serial_number) in logged:
+                found.append(serial_number)
+        return sorted(found)
+
+
+def _is_static_secret(item: _Item) -> bool:
+    _, path, operation = item.group.key
+    if operation != "read" or path.startswith(_CORE_PATHS):
+        return False
+    mount = item.mount
+    if mount is None or (mount.type == "kv" and mount.options.get("version") == "1"):
+        return True
+    return re.match(_STATIC_SECRETS.get(mount.type, ""), path.removeprefix(item.mount_path)) is not None
+
+
+def _is_certificate(item: _Item) -> bool:
+    _, path, operation = item.group.key
+    if operation not in ("create", "update") or path.startswith(_CORE_PATHS):
+        return False
+    if item.mount is None:  # its CA may have moved, or still be trusted
+        return re.search(f"/(?:{_CERTIFICATES['pki']})", path) is not None
+    return re.match(_CERTIFICATES.get(item.mount.type, _NOTHING), path.removeprefix(item.mount_path)) is not None
+
+
+def _logged_serial_number(line: bytes) -> str:
+    data = msgspec.json.decode(line).get("response", {}).get("data") if line else None
+    return str(data.get("serial_number", "")) if isinstance(data, dict) else ""

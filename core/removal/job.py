@@ -1,0 +1,343 @@
+"""Carries out the stored removals on the leader of each cluster that issues tokens."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import TypeVar
+
+import structlog
+from msgspec.structs import replace
+
+from holdfast.cluster.changes import IdlePause
+from holdfast.cluster.raft.consensus import Conflicted, Consensus
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.mount_index import MountIndex
+from holdfast.core.background.throttle import throttle
+from holdfast.core.identity import identity_prefix
+from holdfast.core.identity.directory import Directory
+from holdfast.core.leases import expiration
+from holdfast.core.leases import store as lease_store
+from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.notifications.records import Subscription
+from holdfast.core.pipeline.role import has_shared_key
+from holdfast.core.plugin import Engine, records
+from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.removal import records as removals
+from holdfast.core.removal.holdings import Holdings, HoldingsScan, MountCreation, Person, Token, creation_hooks
+from holdfast.core.removal.people import find_entity_ids
+from holdfast.core.removal.records import REMOVALS, Phase, Progress, Removal
+from holdfast.core.tokens import global_store, store
+from holdfast.core.tokens.store import AuthenticatedToken
+from holdfast.proto.errors import Conflict, Inconsistent
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.inconsistency import checked_job
+from holdfast.storage.transaction import Transaction
+
+T = TypeVar("T")
+
+IDLE_S = 1.0
+BUSY_S = 0.05
+
+_PROGRESS_S = 1.0
+"""The interval at which a scan stores how far it has come."""
+
+_PAGE = expiration.PAGE
+_CONFLICTS_MAX = 8
+_TIMEOUT_S = 10.0
+
+_Step = Callable[[Transaction, Progress], Awaitable[Progress]]
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+class _Outdated(Exception):
+    """The removal was repeated or undone by a restore, or its entity was enabled or disabled, since the scan began."""
+
+
+class RemovalJob:
+    """Runs the removals that this cluster has not completed. A new leader scans again, and finds what is left.
+
+    barrier: returns the open barrier; raises Sealed.
+    engines, methods: the secrets engines and auth methods, by type.
+    is_secondary: whether the replicated records are left to the primary's job.
+    can_write_shared: whether this cluster's confirmation can be committed now.
+    """
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        *,
+        barrier: Callable[[], Barrier],
+        engines: Mapping[str, Engine],
+        methods: Mapping[str, Engine],
+        runtime: Runtime,
+        cluster_id: Callable[[], str],
+        is_secondary: Callable[[], bool] = lambda: False,
+        can_write_shared: Callable[[], bool] = lambda: True,
+        index: MountIndex | None = None,
+    ) -> None:
+        self._consensus = consensus
+        self._barrier = barrier
+        self._hooks = creation_hooks(engines, methods)
+        self._runtime = runtime
+        self._cluster_id = cluster_id
+        self._is_secondary = is_secondary
+        self._can_write_shared = can_write_shared
+        self._pending: list[str] = []
+        self._watched = b""
+        """The storage key of the removals, while `_pending` has all that are not completed."""
+        self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
+        self._index.on_clear(self._clear)
+        consensus.subscribe(self._applied)
+
+    async def turn(self) -> float:
+        """Advance each pending removal as far as possible without waiting. Return the pause before the next turn."""
+        if not self._consensus.leader_term():
+            return IdlePause(IDLE_S)
+        await self._index.tables()  # calls `_clear` in a new term, and after a restore
+        if not self._watched:
+            await self._list_removals()
+        async for key in paced(list(self._pending)):
+            try:
+                if await self._advance(key) and key in self._pending:
+                    self._pending.remove(key)
+            except (_Outdated, Conflict, Inconsistent):  # the others must not wait for it
+                continue
+        if not self._watched:
+            return BUSY_S
+        return IDLE_S if self._pending else IdlePause(IDLE_S)
+
+    def _clear(self) -> None:
+        self._watched = b""
+        self._pending = []
+
+    def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
+        if self._watched and any(key.startswith(self._watched) for key in changed):
+            self._watched = b""
+
+    async def _list_removals(self) -> None:
+        txn = self._transaction()
+        self._watched = txn.physical(REMOVALS)  # watch before reading
+        try:
+            self._pending = await all_names(txn, REMOVALS)
+        except BaseException:
+            self._clear()
+            raise
+
+    async def _advance(self, key: str) -> bool:
+        """Return whether nothing is left to do for a removal."""
+        txn = self._transaction()
+        if (removal := await self._checked(txn, removals.load_removal(txn, key))) is None:
+            return True
+        progress = await self._checked(txn, removals.load_progress(txn, removal))
+        while progress.phase in (Phase.SCANNING, Phase.REVOKING):
+            progress = await self._scan_and_revoke(removal)
+        if progress.phase is Phase.WAITING_FOR_LEASES:
+            progress = await self._check_leases(removal)
+        if progress.phase is not Phase.FINISHED:
+            return False
+        return not progress.is_complete or await self._confirm(removal)
+
+    # --- revoking
+
+    async def _scan_and_revoke(self, removal: Removal) -> Progress:
+        txn = self._transaction()
+        person = await self._checked(txn, _load_person(txn, removal))
+        if person is None:  # the namespace was deleted, which revokes everything in it
+            return await self._update(removal, None, partial(_change, phase=Phase.WAITING_FOR_LEASES))
+        update = partial(self._update, removal, person)
+        scan = HoldingsScan(txn, person, self._hooks, self._runtime.now())
+        await self._run_scan(txn, scan, update, with_creations=removal.revokes_created)
+        scanner = scan.scanner
+        await update(partial(_change, phase=Phase.REVOKING, scanned=scanner.scanned, unreadable=scanner.unreadable))
+        found = scan.found
+        if not removal.revokes_created:
+            found = Holdings(tokens=found.tokens, leases=found.leases, subscriptions=found.subscriptions)
+        # Leases come first, because only its token links an older lease to the person.
+        for leases in _pages([*found.leases, *found.created_leases]):
+            await update(partial(self._revoke_leases, removal, leases))
+        for tokens in _pages(self._select_tokens(found.tokens)):
+            await update(partial(_revoke_own_tokens, tokens))
+        created_tokens = self._select_tokens(found.created_tokens)
+        for tokens in _pages(created_tokens):
+            await update(partial(_revoke_created_tokens, tokens))
+        for creations in _pages(found.created_in_mounts):
+            await update(partial(self._revoke_creations, creations))
+        for subscriptions in _pages(found.subscriptions):
+            await update(partial(_delete_subscriptions, subscriptions))
+        # Unlike the person's own tokens, an orphan could create another one behind the scan.
+        return await update(partial(_change, phase=Phase.SCANNING if created_tokens else Phase.WAITING_FOR_LEASES))
+
+    async def _run_scan(
+        self,
+        txn: Transaction,
+        scan: HoldingsScan,
+        update: Callable[[_Step], Awaitable[Progress]],
+        *,
+        with_creations: bool,
+    ) -> None:
+        running = asyncio.ensure_future(self._checked(txn, scan.run(with_creations=with_creations)))
+        try:
+            while not (await asyncio.wait([running], timeout=_PROGRESS_S))[0]:
+                await update(partial(_change, phase=Phase.SCANNING, scanned=scan.scanner.scanned))
+            await running
+        finally:
+            running.cancel()
+
+    def _select_tokens(self, tokens: Sequence[Token]) -> list[Token]:
+        return [token for token in tokens if not (token.is_global and self._is_secondary())]
+
+    async def _revoke_leases(
+        self, removal: Removal, leases: Sequence[LeaseEntry], txn: Transaction, progress: Progress
+    ) -> Progress:
+        """Put leases into the revocation queue, which retries them, and note them as awaited."""
+        await expiration.mark(txn, [lease.id for lease in leases], self._runtime.now(), again=True)
+        awaited = txn.view(removals.leases_path(removal))
+        added = [lease for lease in leases if await awaited.get(lease.ref) is None]
+        for lease in added:
+            awaited.put(lease.ref, lease.id.encode())
+        return replace(progress, leases=progress.leases + len(added))
+
+    async def _revoke_creations(
+        self, creations: Sequence[MountCreation], txn: Transaction, progress: Progress
+    ) -> Progress:
+        count = 0
+        for position, one in enumerate(creations, 1):
+            await throttle(position)
+            before = txn.savepoint()
+            await one.hooks.revoke(txn.view(one.prefix), one.creation)
+            written = txn.savepoint().written
+            if self._is_secondary() and has_shared_key(written):
+                txn.roll_back(before)
+            else:
+                count += written != before.written
+        return replace(progress, creations=progress.creations + count)
+
+    # --- finishing
+
+    async def _check_leases(self, removal: Removal) -> Progress:
+        """Stop awaiting the leases that are revoked, and finish if no other is left."""
+        txn = self._transaction()
+        refs = await all_names(txn, removals.leases_path(removal))
+        revoked = await self._checked(txn, _select_revoked(txn, removal, refs))
+        for page in _pages(revoked):
+            await self._update(removal, None, partial(_stop_awaiting, removal, page))
+        if len(revoked) < len(refs):
+            return await removals.load_progress(txn, removal)
+        progress = await self._update(removal, None, partial(_change, phase=Phase.FINISHED))
+        log.info("person_removed", tokens=progress.tokens, leases=progress.leases, unreadable=progress.unreadable)
+        return progress
+
+    async def _confirm(self, removal: Removal) -> bool:
+        txn = self._transaction()
+        if await removals.is_confirmed(txn, removal, self._cluster_id()):
+            return True
+        removals.confirm(txn, removal, self._cluster_id())
+        return self._can_write_shared() and await self._commit(txn)
+
+    # --- writing
+
+    async def _update(self, removal: Removal, person: Person | None, step: _Step) -> Progress:
+        """Commit a step together with the progress that it returns. person: what the step's scan assumed."""
+
+        async def evaluate(txn: Transaction) -> Progress:
+            if await removals.load_removal(txn, removal.key) != removal:
+                raise _Outdated
+            if person is not None and await _is_enabled(txn, person.scope, removal) != (person.until is not None):
+                raise _Outdated
+            progress = await step(txn, await removals.load_progress(txn, removal))
+            removals.save_progress(txn, removal, progress)
+            return progress
+
+        for _ in range(_CONFLICTS_MAX):
+            txn = self._transaction()
+            progress = await self._checked(txn, evaluate(txn))
+            if await self._commit(txn):
+                return progress
+        raise _Outdated
+
+    async def _commit(self, txn: Transaction) -> bool:
+        return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Conflicted)
+
+    def _checked(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+        return checked_job(txn, work, self._runtime.on_inconsistent)
+
+    def _transaction(self) -> Transaction:
+        return Transaction(self._consensus, self._barrier())
+
+
+def _pages(items: Sequence[T]) -> list[Sequence[T]]:
+    return [items[start : start + _PAGE] for start in range(0, len(items), _PAGE)]
+
+
+async def _load_person(txn: Transaction, removal: Removal) -> Person | None:
+    namespaces = await stored_namespaces(txn)
+    path = "" if removal.namespace_id == ROOT.id else namespaces.paths_by_id.get(removal.namespace_id)
+    if path is None or (scope := namespaces.scope(path)) is None:
+        return None
+    entity_ids = await find_entity_ids(txn, scope, removal.entity_id) | {*removal.merged_ids}
+    until = removal.time if await _is_enabled(txn, scope, removal) else None
+    return Person(scope=scope, entity_ids=entity_ids, until=until)
+
+
+async def _is_enabled(txn: Transaction, scope: Scope, removal: Removal) -> bool:
+    entity = await Directory(txn.view(identity_prefix(scope))).moved(removal.entity_id)
+    return entity is not None and not entity.disabled
+
+
+async def _change(_txn: Transaction, progress: Progress, **changes: object) -> Progress:
+    return replace(progress, **changes)
+
+
+async def _revoke_own_tokens(tokens: Sequence[Token], txn: Transaction, progress: Progress) -> Progress:
+    await _revoke_tokens(txn, tokens)
+    return replace(progress, tokens=progress.tokens + sum(token.is_valid for token in tokens))
+
+
+async def _revoke_created_tokens(tokens: Sequence[Token], txn: Transaction, progress: Progress) -> Progress:
+    await _revoke_tokens(txn, tokens)
+    return replace(progress, creations=progress.creations + sum(token.is_valid for token in tokens))
+
+
+async def _revoke_tokens(txn: Transaction, tokens: Sequence[Token]) -> None:
+    for position, token in enumerate(tokens, 1):
+        await throttle(position)
+        view = global_store.view_of(txn, token.scope) if token.is_global else txn.view(store.tokens_prefix(token.scope))
+        if (entry := await store.entry_at(view, token.hash)) is not None:
+            revoke = global_store.revoke if token.is_global else store.revoke
+            await revoke(view, AuthenticatedToken(token.hash, entry))
+
+
+async def _delete_subscriptions(
+    subscriptions: Sequence[Subscription], txn: Transaction, progress: Progress
+) -> Progress:
+    """Delete subscriptions, unless someone else has taken them over since the scan."""
+    deleted = []
+    for found in subscriptions:
+        current = await records.find(txn, found.storage_path, Subscription)
+        if current is not None and current.owner.entity_id == found.owner.entity_id:
+            txn.delete(found.storage_path)
+            deleted.append(found.api_path)
+    return replace(progress, subscriptions=(*progress.subscriptions, *deleted))
+
+
+async def _select_revoked(txn: Transaction, removal: Removal, refs: Sequence[str]) -> list[str]:
+    awaited = txn.view(removals.leases_path(removal))
+    revoked = []
+    for position, ref in enumerate(refs, 1):
+        await throttle(position)
+        lease_id = await lease_store.read_index(awaited, ref)
+        lease = None if lease_id is None else await lease_store.load(txn.view(lease_store.LEASES_PREFIX), lease_id)
+        if lease is None or not lease.is_outstanding():
+            revoked.append(ref)
+    return revoked
+
+
+async def _stop_awaiting(removal: Removal, refs: Sequence[str], txn: Transaction, progress: Progress) -> Progress:
+    for ref in refs:
+        txn.delete(f"{removals.leases_path(removal)}/{ref}")
+    return progress

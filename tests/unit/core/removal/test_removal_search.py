@@ -1,0 +1,134 @@
+"""Whom `sys/person-removal` finds, and who may use it."""
+
+import pytest
+from support.node.removals import REMOVAL, Company
+
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+
+ROUTES = ("search", "preview", "start")
+
+
+async def matching_ids(company: Company, person: str, **more: str) -> list[str]:
+    return [match["id"] for match in (await company.send("search", person, **more))["matches"]]
+
+
+async def token_with(company: Company, policy: str) -> str:
+    await company.node.ask("update", "sys/policies/acl/limited", {"policy": policy})
+    return await company.node.token_by("auth/token/create", {"policies": ["limited"]})
+
+
+async def test_person_is_found_by_each_whole_name_in_any_case() -> None:
+    company = await Company.create()
+    ann = (await company.hire("ann"))["entity_id"]
+    await company.hire("anna")
+    path = f"identity/entity/id/{ann}"
+    await company.node.ask("update", path, {"name": "Ann Lee", "metadata": {"email": "a@example.com", "team": "shop"}})
+    (alias,) = (await company.node.ask("read", path))["aliases"]
+    for name in ("ann", " ANN\n", "ann lee", "A@Example.com", ann, alias["id"]):
+        assert await matching_ids(company, name) == [ann]
+    for name in ("an", "ann*", "shop", "example.com", ann[:8]):
+        assert await matching_ids(company, name) == []
+        with pytest.raises(NotFound):
+            await company.send("start", name)
+
+
+async def test_empty_name_matches_nobody() -> None:
+    company = await Company.create()
+    ann = await company.hire("ann")
+    await company.node.ask("update", f"identity/entity/id/{ann['entity_id']}", {"metadata": {"email": "", "name": " "}})
+    for route in ROUTES:
+        for name in ("", " ", "\t\n", "\u00a0", None, []):
+            with pytest.raises(InvalidArgument):
+                await company.send(route, name)
+    assert await company.accepts(ann["client_token"])
+
+
+async def test_several_matches_are_listed_and_nothing_changes() -> None:
+    company = await Company.create()
+    await company.node.ask("update", "sys/auth/other", {"type": "userpass"})
+    logins = [await company.hire("ann"), await company.hire("ann", "other")]
+    matches = (await company.send("search", "ann"))["matches"]
+    assert sorted(match["auth_methods"] for match in matches) == [["auth/other/"], ["auth/userpass/"]]
+    with pytest.raises(FailedPrecondition, match="2 entities match") as rejected:
+        await company.send("start", "ann")
+    await company.run_jobs()
+    for login in logins:
+        assert login["entity_id"] in rejected.value.message
+        assert await company.accepts(login["client_token"])
+
+
+async def test_name_that_equals_an_id_does_not_block_that_entitys_removal() -> None:
+    company = await Company.create()
+    ann = (await company.hire("ann"))["entity_id"]
+    await company.hire(ann)
+    assert await matching_ids(company, ann) == [ann]
+
+
+async def test_each_route_needs_sudo() -> None:
+    company = await Company.create()
+    ann = await company.hire("ann")
+    token = await token_with(company, 'path "*" { capabilities = ["create", "read", "update", "list"] }')
+    for route in ROUTES:
+        with pytest.raises(PermissionDenied):
+            await company.send(route, "ann", token=token)
+    with pytest.raises(PermissionDenied):
+        await company.status(ann["entity_id"], token=token)
+    token = await token_with(company, f'path "{REMOVAL}/*" {{ capabilities = ["read", "update", "sudo"] }}')
+    await company.send("preview", "ann", token=token)
+    assert (await company.remove("ann", token=token))["state"] == "complete"
+
+
+@pytest.mark.parametrize("rule", ["id/{id}", "name/{name}"])
+async def test_rule_that_protects_an_entity_prevents_its_removal(rule: str) -> None:
+    company = await Company.create()
+    ann = await company.hire("ann")
+    entity = await company.node.ask("read", f"identity/entity/id/{ann['entity_id']}")
+    token = await token_with(
+        company,
+        f'path "{REMOVAL}/*" {{ capabilities = ["update", "sudo"] }}\n'
+        f'path "identity/entity/{rule.format_map(entity)}" {{ capabilities = ["deny"] }}',
+    )
+    for route in ("preview", "start"):
+        with pytest.raises(PermissionDenied):
+            await company.send(route, "ann", token=token)
+    assert await company.accepts(ann["client_token"])
+
+
+async def test_caller_cannot_revoke_their_own_token() -> None:
+    company = await Company.create()
+    node = company.node
+    ann = (await company.hire("ann"))["client_token"]
+    await node.ask("update", "auth/token/roles/as", {"allowed_entity_aliases": "bot"})
+    child = await node.token_by("auth/token/create", {"type": "batch"}, token=ann)
+    as_another = await node.token_by("auth/token/create/as", {"entity_alias": "bot"}, token=ann)
+    orphan = await node.token_by("auth/token/create-orphan", token=ann)
+    for token in (ann, child, as_another):
+        with pytest.raises(FailedPrecondition, match="yourself"):
+            await company.send("start", "ann", token=token)
+    with pytest.raises(FailedPrecondition, match="created your token"):
+        await company.send("start", "ann", {"revoke_created": True}, token=orphan)
+    assert await company.accepts(ann)
+
+
+async def test_administrator_of_a_namespace_reaches_only_it_and_its_children() -> None:
+    company = await Company.create()
+    logins = {"": await company.hire("ann")}
+    for parent, name in (("", "team"), ("team", "web"), ("", "team2")):
+        await company.node.ask("update", f"sys/namespaces/{name}", namespace=parent)
+        namespace = f"{parent}/{name}".strip("/")
+        await company.set_up_logins(namespace=namespace)
+        if name != "team":
+            logins[namespace] = await company.hire("ann", namespace=namespace)
+    boss = (await company.hire("boss", namespace="team"))["client_token"]
+    assert len(await matching_ids(company, "ann")) == 3
+    assert await matching_ids(company, "ann", token=boss, namespace="team") == [logins["team/web"]["entity_id"]]
+    for outside in ("", "team2"):
+        with pytest.raises(NotFound):
+            await company.send("start", logins[outside]["entity_id"], token=boss, namespace="team")
+        with pytest.raises(PermissionDenied):
+            await company.send("start", "ann", token=boss, namespace=outside)
+    with pytest.raises(FailedPrecondition, match="child namespace"):
+        await company.send("start", "ann", token=boss, namespace="team")
+    assert (await company.remove("ann", token=boss, namespace="team/web"))["revoked"]["tokens"] == 1
+    valid = {name: await company.accepts(login["client_token"], namespace=name) for name, login in logins.items()}
+    assert valid == {"": True, "team/web": False, "team2": True}
