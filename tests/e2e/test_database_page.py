@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.manual.administrator import DISPLAY_NAME, administrator
+from support.manual.values import PASSWORD
 from support.processes.running import running_cluster
 from support.servers.mysql import mysql_server
 from support.servers.nosql import mongodb_server, valkey_server
@@ -45,8 +46,8 @@ def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> N
             .replace("mysql.company.com:3306", f"127.0.0.1:{mysql.port}")
             .replace("mongodb.company.com:27017", f"127.0.0.1:{mongodb.port}")
             .replace("valkey.company.com port=6379", f"127.0.0.1 port={valkey.tls_port}")
-            .replace("mongodb-admin", mongodb.add_user())
-            .replace("valkey-admin", valkey.add_user())
+            .replace("mongodb-admin", mongodb.add_user(PASSWORD))
+            .replace("valkey-admin", valkey.add_user(PASSWORD))
             .replace("vault-admin", "page-admin")  # the test server's superuser has that name
         )
         assert "company.com" not in page
@@ -55,15 +56,16 @@ def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> N
             if language == "sh":
                 shell = subprocess.run(
                     ["bash", "-e", "-c", block],
-                    cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120, check=False,
+                    cwd=tmp_path, env=environment, input=PASSWORD, capture_output=True, text=True, timeout=120,
+                    check=False,
                 )  # fmt: skip
                 assert shell.returncode == 0, f"{block}\n{shell.stderr}"
                 output += shell.stdout
             elif block.startswith("-- as a PostgreSQL"):
                 with postgresql.connect(database="mydb") as session:
-                    session.execute(block.encode())
+                    session.execute(block.replace("'secure-password'", f"$text${PASSWORD}$text$").encode())
             elif block.startswith("-- as a MySQL"):
-                mysql.sql(block)
+                mysql.sql(block.replace("secure-password", re.sub(r"['\\]", r"\\\g<0>", PASSWORD)))
             else:
                 (tmp_path / block.split()[1]).write_text(block)
         [user] = postgresql.users()

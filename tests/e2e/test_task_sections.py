@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -14,6 +15,8 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.manual.administrator import DISPLAY_NAME, log_in
 from support.manual.page_shell import PageShell
+from support.manual.pages import read_page
+from support.manual.values import KEY, PASSWORD
 from support.processes.running import Running, configured, own_cluster, reset_cluster
 from support.pytest_plugins.prerequisites import ROOT
 
@@ -101,10 +104,10 @@ def test_policy_is_attached_edited_and_tried(shell: PageShell, root: Client) -> 
 @pytest.mark.exhaustive
 def test_kv_keys_values_and_metadata_are_stored_as_described(shell: PageShell, root: Client) -> None:
     root.kv.put("shop/db", {"username": "admin", "password": "first"})
-    output = shell.run(read_blocks("secrets-engines/kv.md", {"\ndiff ": "\n! diff "}))
-    assert "db-1\nexists\n" in output
+    output = shell.run(read_blocks("secrets-engines/kv.md", {"\ndiff ": "\n! diff ", "host=db-1": "host=-"}), stdin=KEY)
+    assert "-----END EXAMPLE KEY-----\n\nexists\n" in output
     assert "< username: admin\n" in output.replace('"', "")
-    assert root.kv.get("shop/db").data == {"password": "first", "server": "db-1"}
+    assert root.kv.get("shop/db").data == {"password": "first", "server": KEY}
     assert root.kv.get("shop/config").data == {"db": {"port": 5432}, "hosts": ["a", "b"], "region": "eu"}
     with pytest.raises(errors.HoldfastError, match="cas"):
         root.kv.put("shop/config", {})
@@ -162,8 +165,25 @@ def test_approle_secret_id_is_replaced_and_restricted(shell: PageShell, root: Cl
 
 
 @pytest.mark.exhaustive
+def test_jenkins_step_gets_the_key_and_logs_no_credential(shell: PageShell, root: Client) -> None:
+    section = read_page("auth-methods/approle").partition("## Read secrets in Jenkins")[2].partition("\n## ")[0]
+    setup, step = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
+    root.kv.put("shop/deploy", {"api_key": KEY})
+    root.logical.write("sys/auth/approle", {"type": "approle"})
+    root.logical.write("sys/policies/acl/ci", {"policy": 'path "secret/data/shop/deploy" { capabilities = ["read"] }'})
+    role_id, secret_id = shell.run(setup.replace("\n", "; echo\n")).split()[-2:]
+    del shell.environment["HOLDFAST_TOKEN"]
+    shell.environment |= {"ROLE_ID": role_id, "SECRET_ID": secret_id}
+    (shell.home / "deploy.sh").write_text('#!/bin/sh\nprintf %s "$API_KEY" > deployed\n')
+    (shell.home / "deploy.sh").chmod(0o755)
+    assert shell.run("sh -xe 2>&1", stdin=step) == "+ set +x\n", "Jenkins runs a step with these options"
+    assert (shell.home / "deployed").read_bytes() == KEY.encode()
+
+
+@pytest.mark.exhaustive
 def test_user_logs_in_at_a_custom_path(shell: PageShell) -> None:
-    passwords = {"password=-": "password=correct-horse", "username=bob": "username=bob password=correct-horse"}
+    password = shlex.quote(f"password={PASSWORD}")
+    passwords = {"password=-": password, "username=bob": f"username=bob {password}"}
     shell.run(read_blocks("auth-methods/README.md", passwords))
     del shell.environment["HOLDFAST_TOKEN"]
     assert shell.run("holdfast token lookup -field=display_name") == "contractors-bob"
@@ -195,8 +215,8 @@ def test_audit_hash_is_in_the_log_and_the_device_is_disabled(shell: PageShell, r
     log = shell.home / "audit.log"
     root.logical.write("sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
     root.logical.write("sys/mounts/pki", {"type": "pki"})
-    root.kv.put("shop/db", {"password": "first"})
-    assert shell.run(read_blocks("operations/audit.md"), stdin="first").split()[0] in log.read_text()
+    root.kv.put("shop/db", {"password": PASSWORD})
+    assert shell.run(read_blocks("operations/audit.md"), stdin=PASSWORD).split()[0] in log.read_text()
     assert not root.logical.read("sys/audit").data
 
 
@@ -209,10 +229,10 @@ def test_variables_connect_the_cli(shell: PageShell, running: Running) -> None:
 
 @pytest.mark.exhaustive
 def test_agent_template_renders_every_key(shell: PageShell, root: Client) -> None:
-    root.kv.put("app/db", {"user": "shop", "password": "first"})
+    root.kv.put("app/db", {"user": "shop", "password": PASSWORD})
     (shell.home / "agent.hcl").write_text(read_blocks("reference/agent.md", {"/run/app": str(shell.home)}))
     shell.run("holdfast agent -config=agent.hcl -exit-after-auth")
-    assert (shell.home / "db.properties").read_text() == "password=first\nuser=shop\n"
+    assert (shell.home / "db.properties").read_text() == f"password={PASSWORD}\nuser=shop\n"
 
 
 @pytest.mark.parametrize(
