@@ -9,6 +9,7 @@ from typing import Any
 
 import pyrage
 from support.contained.machine import CommandError, Machine
+from support.manual.administrator import build_login_script
 from support.processes.running import eventually
 
 CHART = "/share/chart"
@@ -73,6 +74,10 @@ class Release:
         variables = f"VAULT_ADDR=https://{self.host}:8200 VAULT_CACERT=$PWD/ca.crt VAULT_TOKEN={self.token}"
         setup = f"cd {self.directory}; export KUBECONFIG=$PWD/kubeconfig {variables}"
         return self.machine.run(f"{setup}\n{script}", stdin=stdin)
+
+    def log_in(self) -> str:
+        """Return the token of an administrator's login."""
+        return self.run(f"{build_login_script()}echo $HOLDFAST_TOKEN")
 
     def holdfast(self, arguments: str, pod: str = "vault-0", stdin: str = "") -> str:
         return self.run(

@@ -20,6 +20,7 @@ class Tutorial:
 
     def __init__(self, cluster: Release) -> None:
         self._cluster = cluster
+        self._token = cluster.log_in()
         names = {"vault.example.com": cluster.host, "registry.example.org/holdfast:TAG": "localhost/holdfast:current"}
         (_, self._exports, _), *rest = steps("kubernetes-application", names)
         self.setup = rest[:3]
@@ -28,7 +29,7 @@ class Tutorial:
         self.cleanup = rest[-1:]
 
     def run(self, script: str) -> str:
-        login = "export HOLDFAST_TOKEN=$VAULT_TOKEN; unset VAULT_ADDR VAULT_CACERT VAULT_TOKEN"
+        login = f"export HOLDFAST_TOKEN={self._token}; unset VAULT_ADDR VAULT_CACERT VAULT_TOKEN"
         return self._cluster.run(f"{login}\n{self._exports}{script}")
 
     def follow(self, part: Sequence[Step]) -> None:

@@ -53,7 +53,7 @@ def test_replacing_the_leaders_volume_fails_no_request(cluster: Release) -> None
 def test_streamed_snapshot_is_restored(cluster: Release) -> None:
     save, restore = documented_commands("Backups", cluster)
     cluster.run("vault kv put secret/backup state=saved")
-    cluster.run("kubectl exec -i vault-0 -- holdfast login -", cluster.token)
+    cluster.run("kubectl exec -i vault-0 -- holdfast login -", cluster.log_in())
     with cluster.traffic():
         cluster.run(save.splitlines()[0])
     cluster.run("vault kv put secret/backup state=changed")

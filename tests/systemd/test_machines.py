@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.contained.machine import CommandError, contained_machine
+from support.manual.administrator import build_login_script
 from support.processes.running import eventually_passes
 from support.pytest_plugins.prerequisites import require
 from support.released import LAST_RELEASE
@@ -100,6 +101,7 @@ def fail_upgrade_and_roll_back(hosts: Hosts, address: str) -> None:
 def test_upgrade_and_rollback_fail_no_request(hosts: Hosts, current: Path, tmp_path: Path) -> None:
     hosts.install(build_last_release(current, tmp_path / "last-release"), "/opt/holdfast")
     hosts.follow_tutorial()
+    hosts.run(build_login_script())
     hosts.start_load_balancer()
     with hosts.traffic():
         for address in ADDRESSES:

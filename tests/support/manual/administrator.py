@@ -21,11 +21,12 @@ def log_in(running: Running) -> str:
 
 
 def build_login_script() -> str:
-    """Return commands for a shell that has a root token. They follow the recipe, and then use the new login."""
+    """Return commands for a shell that has a root token. They follow the recipe once, and set a login's token."""
     creation = re.search(r"```sh\n(.*?)```", read_page("recipes/create-an-administrator"), re.DOTALL)[1]
     password = f"printf %s {shlex.quote(PASSWORD)}"
     login = f"{password} | holdfast write -field=token auth/userpass/login/ada password=-"
-    return f"{password} | {{\n{creation}}}\nHOLDFAST_TOKEN=$({login})\n"
+    exists = "holdfast read auth/userpass/users/ada"
+    return f"{exists} > /dev/null 2>&1 || {password} | {{\n{creation}}} >&2\nHOLDFAST_TOKEN=$({login})\n"
 
 
 def expire_login(running: Running, token: str) -> None:

@@ -15,6 +15,7 @@ from unittest import mock
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from support.manual.logins import TEAM, as_root, log_in_with
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, reset_cluster
 from support.servers.vault_server import VaultServer, vault_server
@@ -598,10 +599,15 @@ def test_missing_source_settings_are_reported(moving: Holdfast, environment: dic
 
 
 @pytest.mark.exhaustive
-def test_documented_commands_work(moving: Holdfast, vault: VaultServer) -> None:
+def test_documented_commands_work(moving: Holdfast, vault: VaultServer, running: Running) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("team/db", {"n": 1})
     lines = "".join(re.findall(r"<!-- try: vault -->\n```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)).splitlines()
     assert len(lines) == 3
-    for line in lines:
-        moving(line.removeprefix("holdfast "))
+    *whole_store, one_folder = (line.removeprefix("holdfast ") for line in lines)
+    with as_root("reference/migration-api", running.token):
+        for line in whole_store:
+            moving(line)
+    moving("secrets enable -path=team/kv -version=2 kv")
+    (rules,) = re.findall(r"The target token.*?```hcl\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    moving(one_folder, HOLDFAST_TOKEN=log_in_with(running, "tom", TEAM | {"import": rules}))
     assert moving("kv get -field=n team/kv/db") == "1"

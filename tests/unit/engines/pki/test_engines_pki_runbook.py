@@ -8,10 +8,17 @@ import pytest
 from cryptography import x509
 from support.ca_histories.material import DAY_S
 from support.ca_histories.verifiers import VALID, verify
+from support.manual.logins import ADMINISTRATOR
 from support.node.attention import attention_items
 from support.node.pki import crl, empty_pki, parsed
 
 PAGE = (Path(__file__).resolve().parents[4] / "docs/operations/ca-rotation.md").read_text()
+
+
+async def log_in(node):
+    """Return a new token with the administrator's policy, because years pass between the steps."""
+    await node.ask("update", "sys/policies/acl/admin", {"policy": ADMINISTRATOR["admin"]})
+    return await node.token_by("auth/token/create", {"policies": ["admin"], "ttl": "1h"})
 
 
 class Operator:
@@ -30,7 +37,8 @@ class Operator:
             verb, field, path, arguments, output = re.fullmatch(pattern, line).groups()
             pairs = (argument.split("=", 1) for argument in shlex.split(arguments))
             data = {name: self.files[value[1:]] if value.startswith("@") else value for name, value in pairs}
-            response = await self.nodes[path.partition("/")[0]].ask(verb.replace("write", "update"), path, data)
+            node = self.nodes[path.partition("/")[0]]
+            response = await node.ask(verb.replace("write", "update"), path, data, token=await log_in(node))
             if output:
                 self.files[output] = response[field]
 
