@@ -289,11 +289,10 @@ class _KeyMerge:
         key = self._key
         ceiling = min(self._own, default=key.latest)
         retired = sorted(_usable(key) - (_usable(self._other) - self._placeholders) - self._own)
-        minimum = min(self._other.min_decryption, ceiling)
         if retired:
-            merge.consequences[Step.RETIRE] = _describe_retirement(merge.name, retired, minimum)
+            merge.consequences[Step.RETIRE] = _describe_retirement(merge.name, retired, key.min_decryption)
         if retired and merge.propose(Step.RETIRE, f"version {format_ranges(retired)} was retired"):
-            key = _with_minimum(key, minimum)
+            key = _with_minimum(key, min(self._other.min_decryption, ceiling))
             key = _with_attributes(key, _usable(key).intersection(retired), enabled=False)
         oldest = min(self._other.min_available, ceiling)
         if oldest > min(key.versions) and not merge.context.after_restore:
@@ -347,16 +346,16 @@ class _KeyMerge:
 
 
 def _describe_retirement(name: str, retired: list[int], minimum: int) -> str:
-    """Say how to read the data that a restore has moved back to retired versions."""
-    commands = []
-    if retired[0] < minimum:
-        commands.append(f"`holdfast write {{mount}}keys/{name}/config min_decryption_version={retired[0]}`")
-    if retired[-1] >= minimum:
-        commands.append(f"`holdfast write {{mount}}versions/{name}/VERSION enabled=true`")
+    """Say how to read the data that a restore has moved back to retired versions. minimum: the restored one.
+
+    A version is either disabled or below a raised minimum, depending on what else the repair does first.
+    """
+    version = retired[0] if len(retired) == 1 else "VERSION"
     return (
         f"data that version {format_ranges(retired)} encrypted is unreadable, including restored KV secrets with this"
-        f" key. To read it, run {' and '.join(commands)}. Then re-encrypt it (for a secret, set its key again), and"
-        " retire the version again"
+        f" key. To read it, run `holdfast write {{mount}}keys/{name}/config min_decryption_version={minimum}` and"
+        f" `holdfast write {{mount}}versions/{name}/{version} enabled=true`. Then re-encrypt it (for a secret, set its"
+        " key again), and retire the version again"
     )
 
 
