@@ -44,6 +44,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.holder_credentials import ACCESS_TOKEN
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unreachable
 
@@ -152,6 +153,9 @@ class GithubMethod:
     kind = "auth"
 
     type = "github"
+    layout = Layout(
+        ObjectKind("team", "teams/", "map/teams/"), ObjectKind("user", "users/", "map/users/"), rest=CONFIGURATION
+    )
     presentation = EnginePresentation(response_fields=unmasked("key", label="Name"))
     sole_routes = ("config", "map/teams", "map/teams/{name}", "map/users", "map/users/{name}")
 

@@ -55,6 +55,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import LDAP3
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -136,6 +137,7 @@ class KerberosMethod:
     work_folders = ("used",)
 
     type = "kerberos"
+    layout = Layout(ObjectKind("group", "groups/"), rest=CONFIGURATION)
     attention = (check_trusted("config/ldap", Groups, lambda groups: groups.directory.certificate),)
     sole_routes = ("config", "config/ldap", "groups", "groups/{name...}")
 

@@ -46,6 +46,7 @@ from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unavailable
@@ -168,6 +169,7 @@ class KubernetesMethod:
     kind = "auth"
 
     type = "kubernetes"
+    layout = Layout(ObjectKind("role", "roles/", "role/"), rest=CONFIGURATION)
     presentation = EnginePresentation(response_fields=unmasked("token_reviewer_jwt_set"))
     attention = (check_trusted("config", Config, lambda config: config.kubernetes_ca_cert),)
     sole_routes = ("config", "role", "role/{role}")

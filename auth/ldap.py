@@ -73,6 +73,7 @@ from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import LDAP3
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, ROTATION_FIELDS, EnginePresentation
@@ -131,6 +132,7 @@ class LdapMethod:
     kind = "auth"
 
     type = "ldap"
+    layout = Layout(ObjectKind("user", "users/"), ObjectKind("group", "groups/"), rest=CONFIGURATION)
     presentation = EnginePresentation(response_fields=ROTATION_FIELDS, main_list="users")
     attention = (
         check_trusted("config", Config, lambda config: config.directory.certificate),

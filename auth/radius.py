@@ -47,6 +47,7 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.holder_credentials import PASSWORD
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
 from holdfast.core.plugin.internal.inventory import Inventory
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
 
@@ -130,6 +131,7 @@ class RadiusMethod:
     kind = "auth"
 
     type = "radius"
+    layout = Layout(ObjectKind("user", "users/"), rest=CONFIGURATION)
     sole_routes = ("config", "users", "users/{name}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -41,6 +41,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.internal.layout import Layout, Load, ObjectKind, Owner
 from holdfast.proto.errors import InvalidArgument
 
 PASSWORD_BYTES_MAX = 1024
@@ -98,6 +99,13 @@ class _User(Redacted, frozen=True, kw_only=True):
     """Whether the password is still the one that Vault had, even if a login has replaced its hash."""
 
 
+_USER_OBJECTS = ObjectKind("user", "users/")
+
+
+async def _find_indexed_user(path: str, _load: Load) -> Owner | None:
+    return _USER_OBJECTS.named(path.rpartition("/")[2]) if path.startswith("bcrypt/") else None
+
+
 class UserpassMethod:
     """The `userpass` auth method."""
 
@@ -106,6 +114,7 @@ class UserpassMethod:
     kind = "auth"
 
     type = "userpass"
+    layout = Layout(_USER_OBJECTS, find=_find_indexed_user)
     sole_routes = ("users", "users/{username}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -16,6 +16,7 @@ import msgspec
 
 from holdfast.auth.approle.creations import SECRET_IDS
 from holdfast.auth.approle.imports import import_path
+from holdfast.auth.approle.layout import LAYOUT
 from holdfast.auth.approle.merging import MERGE_RULES
 from holdfast.auth.approle.records import (
     Role,
@@ -56,6 +57,7 @@ class ApproleMethod:
     kind = "auth"
 
     type = "approle"
+    layout = LAYOUT
     merge_rules = MERGE_RULES
     creations = SECRET_IDS
     presentation = EnginePresentation(

@@ -53,6 +53,7 @@ from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import BOTOCORE, Need
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, Format, unmasked
@@ -148,6 +149,14 @@ class AwsMethod:
         """The cursor of the running tidy and the time of the next, by the mount's storage prefix."""
 
     type = "aws"
+    layout = Layout(
+        ObjectKind("role", "roles/", "role/"),
+        ObjectKind("configuration", "config/client"),
+        ObjectKind("configuration", "config/identity"),
+        ObjectKind("configuration", "certificates/", "config/certificate/"),
+        ObjectKind("configuration", "accounts/", "config/sts/"),
+        derived=("instances/",),
+    )
     presentation = EnginePresentation(
         response_fields=(
             *unmasked("role role_id bound_iam_principal_id tag_key tag_value identity_token_audience"),

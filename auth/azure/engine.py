@@ -42,6 +42,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -141,6 +142,7 @@ class AzureMethod:
     work_folders = WORK_FOLDERS
 
     type = "azure"
+    layout = Layout(ObjectKind("role", "roles/", "role/"), rest=CONFIGURATION)
     presentation = EnginePresentation(response_fields=(*unmasked("identity_token_audience"), *ROTATION_FIELDS))
     sole_routes = ("config", "role", "role/{role}", "rotate-root")
 

@@ -44,6 +44,7 @@ from holdfast.core.plugin.declared import no_effect, parameters, response, updat
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -90,6 +91,11 @@ class CertMethod:
     period_s = 60.0
 
     type = "cert"
+    layout = Layout(
+        ObjectKind("role", "roles/", "certs/"),
+        ObjectKind("crl", "crls/", parts=("revoked/", "unverified/", "dropped/")),
+        rest=CONFIGURATION,
+    )
     presentation = EnginePresentation(
         response_fields=(*unmasked("cdp", label="CRL distribution point"), *unmasked("serials"))
     )

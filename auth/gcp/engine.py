@@ -54,6 +54,7 @@ from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import InvalidArgument
@@ -177,6 +178,7 @@ class GcpMethod:
     work_folders = WORK_FOLDERS
 
     type = "gcp"
+    layout = Layout(ObjectKind("role", "roles/", "role/"), rest=CONFIGURATION)
     presentation = EnginePresentation(response_fields=(*unmasked("role_id identity_token_audience"), *ROTATION_FIELDS))
     sole_routes = (
         "config",

@@ -51,6 +51,7 @@ from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.records import save
@@ -102,6 +103,7 @@ class JwtMethod:
     kind = "auth"
 
     type = "jwt"
+    layout = Layout(ObjectKind("role", "roles/", "role/"), rest=CONFIGURATION)
     presentation = EnginePresentation(response_fields=unmasked("accepted reason"))
     attention = (check_trusted("config", key_source.Config, lambda config: config.ca_pem),)
     sole_routes = ("config", bearer.PATH, "explain/{role}", "role", "role/{role}")

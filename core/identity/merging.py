@@ -5,6 +5,7 @@ The indexes are never copied. Their changes only show which aliases and membersh
 
 from __future__ import annotations
 
+import dataclasses
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
@@ -44,6 +45,40 @@ async def _split_entities(histories: Histories) -> AsyncIterator[ChangedObject]:
                 records.update({path: changed[path] for path in paths if path in changed})
         is_deletion = histories.is_deleted(f"entity/{id_}")
         yield ChangedObject(name=id_, path=f"entity/id/{id_}", records=records, is_deletion=is_deletion)
+
+
+async def _is_departure(histories: Histories, path: str) -> bool:
+    """Return whether the other history removed an entity that both have from a group that it kept."""
+    if not (path.startswith("member/") and histories.is_deleted(path)):
+        return False
+    _, group, entity = path.split("/")
+    records = [(histories.other, f"group/{group}"), (histories.other, f"entity/{entity}")]
+    return all([await view.get(record) for view, record in (*records, (histories.serving, f"entity/{entity}"))])
+
+
+async def _split_entities_without_departures(histories: Histories) -> AsyncIterator[ChangedObject]:
+    async for changed in _split_entities(histories):
+        kept = {path: record for path, record in changed.records.items() if not await _is_departure(histories, path)}
+        yield dataclasses.replace(changed, records=kept)
+
+
+async def _split_departures(histories: Histories) -> AsyncIterator[ChangedObject]:
+    async for path in paced(histories.changed):
+        if await _is_departure(histories, path):
+            _, group, entity = path.split("/")
+            yield ChangedObject(
+                name=path, path=f"group/id/{group}", records={}, is_deletion=True, part_of=f"entity/id/{entity}"
+            )
+
+
+async def _merge_departure(merge: Merge) -> None:
+    directory = Directory(merge.serving)
+    _, group, id_ = merge.name.split("/")
+    entity = await directory.entity(id_)
+    if entity is None or group not in entity.groups or await directory.group(group) is None:
+        return
+    if merge.propose(Step.RETIRE, "leaving the group also lifts what its policies deny"):
+        await directory.put_entity(await with_groups(directory, entity, join=(), leave=[group]), entity)
 
 
 async def _merge_entity(merge: Merge) -> None:
@@ -177,6 +212,19 @@ ENTITIES = MergeRule(
     shares_batches=True,
     after_restore=False,
 )
+
+ENTITIES_WITHOUT_DEPARTURES = dataclasses.replace(ENTITIES, split=_split_entities_without_departures)
+
+DEPARTURES = MergeRule(
+    kind="membership",
+    owned=("member/",),
+    split=_split_departures,
+    merge=_merge_departure,
+    marks_adoption=False,
+    shares_batches=True,
+    after_restore=False,
+)
+"""With the previous rule, it replaces `ENTITIES`, so that each removal from a group is a change of its own."""
 
 GROUPS = MergeRule(
     kind="identity",

@@ -150,6 +150,12 @@ class Admission:
         place = namespaces.locate_request(call.request)
         return await self._target_at(call, txn, namespaces, place, vault_mode=vault_mode)
 
+    async def relocate(self, target: Target, txn: Transaction) -> Target:
+        """Find a request's namespace and path in another state, whose audit devices must not be used."""
+        namespaces = await stored_namespaces(txn)
+        place = namespaces.locate_request(target.call.request)
+        return await self._target_at(target.call, txn, namespaces, place, vault_mode=target.vault_mode)
+
     async def _target_at(
         self, call: Call, txn: Transaction, namespaces: Namespaces, place: NamespacePath, *, vault_mode: bool
     ) -> Target:

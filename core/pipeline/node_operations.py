@@ -32,6 +32,7 @@ from holdfast.core.mounts.router import DeclaredAction, parse_parameters
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
+from holdfast.core.pipeline.caller_reads import CallerReads
 from holdfast.core.pipeline.committer import Step
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.intake import Intake, audit_error
@@ -282,8 +283,9 @@ class ActionRunner:
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
         data, ignored = parse_parameters(request, declared.parameters, declared.endpoint)
+        reads = CallerReads(self.intake, self.admission, request)
         try:
-            response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
+            response = await declared.action.run(ActionContext(request, declared.fields, data, caller, reads))
         except BadRecord as error:  # an action has its own transactions, and is never repeated
             self.intake.runtime.on_inconsistent(Inconsistency(problem=error.message))
             raise Inconsistent(error.message) from None

@@ -38,6 +38,7 @@ from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import BOTOCORE
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -120,6 +121,9 @@ class AwsEngine:
     """The AWS secrets engine. All persistent state is in the storage view."""
 
     type = "aws"
+    layout = Layout(
+        ObjectKind("role", "roles/"), ObjectKind("role", "static-roles/"), ObjectKind("configuration", "config/")
+    )
     help = "Dynamic AWS credentials, compatible with Vault's AWS engine."
     presentation = EnginePresentation(
         response_fields=(

@@ -45,6 +45,7 @@ from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.leasing import LEASE_CALL_S, ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
@@ -324,6 +325,11 @@ class DatabaseEngine:
     """The database secrets engine. All persistent state is in the storage view."""
 
     type = "database"
+    layout = Layout(
+        ObjectKind("role", "roles/", parts=("deleted-roles/",)),
+        ObjectKind("role", "static-roles/"),
+        ObjectKind("connection", "config/"),
+    )
     inventory = INVENTORY
     help = "Dynamic database credentials, compatible with Vault's database engine."
     presentation = EnginePresentation(

@@ -35,6 +35,7 @@ from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due, review_due
 from holdfast.core.plugin.helpers.http_json import check_url
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import ROTATION_FIELDS, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
@@ -119,6 +120,13 @@ class GcpEngine:
     """The GCP secrets engine. All persistent state is in the storage view. `make_key` generates a private key."""
 
     type = "gcp"
+    layout = Layout(
+        ObjectKind("role", "roleset/"),
+        ObjectKind("role", "static-account/"),
+        ObjectKind("role", "impersonated-account/"),
+        ObjectKind("configuration", "config/root", "config"),
+        derived=("key-id/", "prior-grants/"),
+    )
     help = "Dynamic Google Cloud service account keys and access tokens, compatible with Vault's GCP engine."
     presentation = EnginePresentation(
         response_fields=(

@@ -43,6 +43,7 @@ from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
@@ -149,6 +150,7 @@ class KubernetesEngine:
     """The Kubernetes secrets engine. All persistent state is in the storage view."""
 
     type = "kubernetes"
+    layout = Layout(ObjectKind("role", "roles/"), ObjectKind("configuration", "config"))
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
     presentation = EnginePresentation(
         response_fields=(

@@ -43,6 +43,7 @@ from holdfast.core.plugin.helpers.ldap import (
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import LDAP3
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
@@ -99,6 +100,11 @@ class LdapEngine:
     """The LDAP secrets engine. All persistent state is in the storage view."""
 
     type = "ldap"
+    layout = Layout(
+        ObjectKind("role", "role/"),
+        ObjectKind("role", "static-role/"),
+        ObjectKind("configuration", "config/root", "config"),
+    )
     help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
     presentation = EnginePresentation(
         response_fields=(

@@ -50,6 +50,7 @@ from holdfast.engines.pki.issuance.purposes import diagnose_purposes, warn_of_pu
 from holdfast.engines.pki.issuers import ca_generation as authorities
 from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
+from holdfast.engines.pki.layout import LAYOUT
 from holdfast.engines.pki.managed import renewal, upkeep
 from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
@@ -80,6 +81,7 @@ class PkiEngine:
     """The PKI engine. Its persistent state is in the storage view or in the nodes' HSM."""
 
     type = "pki"
+    layout = LAYOUT
     merge_rules = MERGE_RULES
     help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
     presentation = PRESENTATION

@@ -39,6 +39,7 @@ from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
@@ -135,6 +136,7 @@ class RabbitmqEngine:
     """The RabbitMQ secrets engine. All persistent state is in the storage view."""
 
     type = "rabbitmq"
+    layout = Layout(ObjectKind("role", "roles/"), ObjectKind("configuration", "config/"))
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
     presentation = EnginePresentation(response_fields=(*unmasked("username"), *masked("password")))
     external_state = ExternalState(find_server=_find_server)

@@ -38,6 +38,7 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
@@ -137,6 +138,7 @@ class SshEngine:
     """The SSH engine. All its state is in the storage view."""
 
     type = "ssh"
+    layout = Layout(ObjectKind("role", "roles/"), ObjectKind("configuration", "zeroaddress", "config/zeroaddress"))
     merge_rules = MERGE_RULES
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
     presentation = EnginePresentation(

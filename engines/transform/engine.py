@@ -26,6 +26,7 @@ from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, due_at, first_due
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -160,6 +161,7 @@ class TransformEngine:
     """The transform secrets engine. All state is in the storage view."""
 
     type = "transform"
+    layout = Layout(ObjectKind("role", "role/"))
     merge_rules = MERGE_RULES
     help = "Format-preserving encryption, masking and tokenization."
     presentation = EnginePresentation(

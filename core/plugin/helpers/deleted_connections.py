@@ -27,7 +27,7 @@ SHARED_INDEX = "shared/core/deleted-connections"
 LOCAL_INDEX = "local/deleted-connections"
 
 FOLDER = "deleted-connections"
-_COUNTER = "connection-deletions"
+COUNTER = "connection-deletions"
 _FINDINGS_MAX = 1000
 
 R = TypeVar("R")
@@ -57,7 +57,7 @@ class Retention(msgspec.Struct, frozen=True, kw_only=True):
 async def lease_data(view: StorageView) -> dict[str, Any]:
     """Return what a new lease must have in its private data."""
     deletions = await _count_deletions(view)
-    return {_COUNTER: deletions} if deletions else {}
+    return {COUNTER: deletions} if deletions else {}
 
 
 async def retain(view: StorageView, path: str, **selector: str) -> None:
@@ -72,7 +72,7 @@ async def retain(view: StorageView, path: str, **selector: str) -> None:
 async def retain_in(view: View, folder: str, selector: dict[str, str]) -> Retention:
     """Reserve a path in a folder, for a record that is deleted once the connection's present leases have ended."""
     number = await _count_deletions(view) + 1
-    records.save(view, _COUNTER, _Counter(deletions=number))
+    records.save(view, COUNTER, _Counter(deletions=number))
     mount = view.prefix.rpartition("/")[2]
     retention = Retention(mount=mount, number=number, path=f"{view.prefix}/{folder}/{number}", selector=selector)
     records.save(transaction_of(view), _index_path(view, number), retention)
@@ -103,7 +103,7 @@ async def read_later_deletions(replaced: View, snapshot: View) -> dict[str, byte
     """Return a mount's deletions since a snapshot, by full path, for the leases that outlive a restore."""
     numbers = range(await _count_deletions(snapshot) + 1, await _count_deletions(replaced) + 1)
     txn = transaction_of(replaced)
-    paths = [f"{replaced.prefix}/{_COUNTER}"] if numbers else []
+    paths = [f"{replaced.prefix}/{COUNTER}"] if numbers else []
     async for number in paced(numbers):
         if retention := await records.find(txn, _index_path(replaced, number), Retention):
             paths += [_index_path(replaced, number), retention.path]
@@ -134,8 +134,8 @@ def _index_path(view: View, number: int) -> str:
 
 
 async def _count_deletions(view: StorageView) -> int:
-    return (await records.find(view, _COUNTER, _Counter) or _Counter()).deletions
+    return (await records.find(view, COUNTER, _Counter) or _Counter()).deletions
 
 
 def _precedes(private: Mapping[str, Any], deletion: int) -> bool:
-    return int(private.get(_COUNTER, 0)) < deletion
+    return int(private.get(COUNTER, 0)) < deletion

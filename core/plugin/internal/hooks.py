@@ -17,6 +17,7 @@ from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.internal.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.internal.creations import Creations
 from holdfast.core.plugin.internal.inventory import NO_INVENTORY, Inventory
+from holdfast.core.plugin.internal.layout import NO_LAYOUT, Layout
 from holdfast.core.plugin.internal.merging import MergeRule
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.internal.restrictions import Restriction
@@ -80,6 +81,8 @@ class Hooks:
     """See `external_state.py`."""
     inventory: Inventory = NO_INVENTORY
     """See `inventory.py`."""
+    layout: Layout = NO_LAYOUT
+    """See `layout.py`."""
     merge_rules: Sequence[MergeRule] = ()
     """See `merging.py`."""
     removals: Removals | None = None
@@ -112,6 +115,8 @@ def resolve_hooks(engine: Engine) -> Hooks:
         declared.pop("inventory", None)
     if not isinstance(declared.get("creations"), Creations):
         declared.pop("creations", None)
+    if not isinstance(declared.get("layout"), Layout):
+        declared.pop("layout", None)
     if not isinstance(declared.get("removals"), Removals):
         declared.pop("removals", None)
     else:

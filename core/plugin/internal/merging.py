@@ -97,6 +97,8 @@ class MergeContext:
     after_restore: bool
     synced: datetime | None = None
     """Until when the promoted cluster received the object's mount. None if it never did, and after a restore."""
+    replicated_revision: int = 0
+    """After a failover, the serving history received all writes up to this revision."""
     is_new: Callable[[Origin], bool] = lambda _origin: False
     """Returns whether the serving history is known never to have received something."""
     mount_options: Mapping[str, str] = field(default_factory=dict)
@@ -220,6 +222,8 @@ class ChangedObject:
     """Whether it resolves another unsent change, and so is listed and applied only by its exact path."""
     is_deletion: bool = False
     """Whether the other history removed it. Deletions are applied first, because they free names."""
+    part_of: str = ""
+    """The API path of another object, which selects this change too."""
     summary: Mapping[str, Any] | None = None
     """Describes a secret in `unsent list`. Its main record is then the first of `records`."""
     read: Callable[[], dict[str, Any]] | None = None

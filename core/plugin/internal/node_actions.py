@@ -13,7 +13,10 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from holdfast.core.plugin.internal.context import Caller
+from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.request import Operation, Request, Response
+from holdfast.proto.errors import PermissionDenied
+from holdfast.storage.transaction import Transaction
 
 OPERATION_TOKEN = "dr_operation_token"  # noqa: S105 - a parameter's name
 """The parameter that holds an operation token, the credential that the key holders generate for a recovery."""
@@ -36,6 +39,13 @@ class Guard(enum.Enum):
     NOTHING = "nothing"
 
 
+ReadAsCaller = Callable[[Lookup, Transaction | None], Awaitable[Response]]
+
+
+async def _deny_read(_lookup: Lookup, _state: Transaction | None) -> Response:
+    raise PermissionDenied("permission denied: this operation has no caller")
+
+
 @dataclass(frozen=True)
 class ActionContext:
     """The context passed to a node operation, such as sealing.
@@ -48,6 +58,8 @@ class ActionContext:
     fields: Mapping[str, str] = field(repr=False)
     data: Mapping[str, Any] = field(repr=False)
     caller: Caller = field(default_factory=Caller)
+    read_as_caller: ReadAsCaller = field(default=_deny_read, repr=False)
+    """Authorizes, runs and audits a read as the caller's. Takes the state to read, or None for the present one."""
 
     @property
     def timeout_s(self) -> float:

@@ -18,6 +18,7 @@ from holdfast.core.plugin.internal.merging import (
     Step,
 )
 from holdfast.core.plugin.names import paced
+from holdfast.core.recovery.markers import load_progress
 from holdfast.core.recovery.merge import gate
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
@@ -85,7 +86,7 @@ async def plan_merge(
     draft = Draft(lambda: txn, prefix)
     if progress_path is None or not rule.added_in_order:
         return await txn.unchecked(_plan(rule, changed, draft, context))
-    added_until = (await txn.unchecked(txn.get(progress_path)) or b"").decode()
+    added_until = await txn.unchecked(load_progress(txn, progress_path))
     plan = await txn.unchecked(_plan(rule, changed, draft, replace(context, added_until=added_until)))
     if any(step is Step.ADOPT for step, _ in plan.taken) and (added_until or len(plan.pages) > 1):
         folders = tuple(map(draft.locate, rule.added_in_order))

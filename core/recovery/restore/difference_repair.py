@@ -13,11 +13,11 @@ import msgspec
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.internal.merging import MergeContext, Step
+from holdfast.core.recovery.markers import RepeatedDeletion, note_disabled, note_merged
 from holdfast.core.recovery.merge.planning import MergePlan, Page, plan_merge
 from holdfast.core.recovery.restore.differences import REPLACED, Difference, delete_difference
 from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarations
-from holdfast.core.recovery.restore.repeated_deletions import DISABLED, RepeatedDeletion, find_repeated_deletion
-from holdfast.core.recovery.restore.rewound import note_merged
+from holdfast.core.recovery.restore.repeated_deletions import find_repeated_deletion
 from holdfast.core.recovery.restore.rotation_holds import hold_path
 from holdfast.storage.transaction import Transaction
 
@@ -170,7 +170,7 @@ async def _commit_plan(evaluation: Evaluation, digest: str, commit: Commit) -> b
         if is_adoption:
             txn.delete(hold_path(difference.mount.prefix, difference.path, digest))
         if evaluation.deletion is not None:
-            records.save(txn, f"{PREFIX}/{DISABLED}/{digest}", evaluation.deletion)
+            note_disabled(txn, digest, evaluation.deletion)
         if not plan.remaining:
             await delete_difference(txn, digest)
         elif plan.taken:

@@ -1,9 +1,6 @@
-"""Remembers which objects a repair disabled because they had been deleted.
+"""Finds the objects that a repair disables because they had been deleted.
 
-The disabled object does not show that, so a further restore would repeat only a part of the deletion.
-Older releases ignore these records:
-
-local/restore/disabled/<digest>  `RepeatedDeletion`
+The disabled object does not show that, so without a marker a further restore would repeat only a part of the deletion.
 """
 
 from __future__ import annotations
@@ -11,24 +8,10 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Step
+from holdfast.core.recovery.markers import DISABLED as DISABLED
+from holdfast.core.recovery.markers import RepeatedDeletion as RepeatedDeletion
 from holdfast.core.recovery.merge.planning import MergePlan
 from holdfast.core.recovery.restore.differences import Difference
-from holdfast.storage.decoding import FORMAT
-
-DISABLED = "disabled"
-
-
-class RepeatedDeletion(msgspec.Struct, frozen=True, kw_only=True):
-    """A repaired difference, which the next restore opens again."""
-
-    difference: Difference
-    records: dict[str, bytes | None]
-    """Its replaced records, without key material."""
-    format: int = FORMAT
-
-    def to_object(self) -> ChangedObject:
-        """Return the object as the history that deleted it has it."""
-        return ChangedObject(name=self.difference.name, path=self.difference.path, records=self.records)
 
 
 def find_repeated_deletion(

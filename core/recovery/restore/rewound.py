@@ -4,9 +4,9 @@ The real history is the last one that clients wrote. A note has three digests: o
 restore left, and of the real value. It has no value, so dismissing a difference still discards its keys. Older releases
 ignore these records:
 
-local/restore/rewound/<n>      the notes, in parts
-local/restore/merged/<digest>  the digests of paths that a repair has adopted since, whose notes no longer count
-local/restore/adopted/<n>      those digests from before the last restore, in parts
+local/restore/rewound/<n>  the notes, in parts
+
+The note of a path that a repair has written since no longer counts (`recovery/markers.py`).
 """
 
 from __future__ import annotations
@@ -16,14 +16,13 @@ import hashlib
 from collections.abc import Callable, Iterable
 
 from holdfast.core.plugin.names import paced, scan
+from holdfast.core.recovery.markers import ADOPTED, MERGED, PATH_DIGEST_BYTES, digest_path, load_repaired
 from holdfast.core.recovery.restore.records import PREFIX
 from holdfast.storage.transaction import Transaction
 
 REWOUND = "rewound"
-MERGED = "merged"
-ADOPTED = "adopted"
 
-_DIGEST_BYTES = 8
+_DIGEST_BYTES = PATH_DIGEST_BYTES
 _NOTE_BYTES = 3 * _DIGEST_BYTES
 _PART_BYTES = 20_000 * _NOTE_BYTES
 
@@ -63,24 +62,22 @@ class RewoundRecords:
             part = await begin().get(f"{PREFIX}/{REWOUND}/{name}") or b""
             async for note in paced(_split(part, _NOTE_BYTES)):
                 self._notes[note[:_DIGEST_BYTES]] = note[_DIGEST_BYTES:]
-        async for name in scan(begin(), f"{PREFIX}/{MERGED}"):
-            for key in _split(await begin().get(f"{PREFIX}/{MERGED}/{name}") or b"", _DIGEST_BYTES):
-                self._notes.pop(key, None)
-                self._adopted.add(key)
-        async for name in scan(begin(), f"{PREFIX}/{ADOPTED}"):
-            self._adopted.update(_split(await begin().get(f"{PREFIX}/{ADOPTED}/{name}") or b"", _DIGEST_BYTES))
+        merged = await load_repaired(begin, MERGED)
+        for key in merged:
+            self._notes.pop(key, None)
+        self._adopted |= merged | await load_repaired(begin, ADOPTED)
 
     def was_adopted(self, path: str) -> bool:
         """Return whether a repair has written a record there."""
-        return _digest_path(path) in self._adopted
+        return digest_path(path) in self._adopted
 
     def was_restored(self, path: str) -> bool:
         """Return whether a restore left a record there that the real history has changed or deleted."""
-        return self._notes.get(_digest_path(path), _ABSENT)[:_DIGEST_BYTES] != _ABSENT
+        return self._notes.get(digest_path(path), _ABSENT)[:_DIGEST_BYTES] != _ABSENT
 
     def compare(self, path: str, replaced: bytes | None, restored: bytes | None, *, has_diverged: bool) -> Origin:
         """Note that a restore changes a record. has_diverged: whether the snapshot is not in the state's past."""
-        key = _digest_path(path)
+        key = digest_path(path)
         note = self._notes.pop(key, None)
         real = digest_value(replaced)
         left = digest_value(restored)
@@ -107,19 +104,9 @@ class RewoundRecords:
         }
 
 
-def note_merged(txn: Transaction, paths: Iterable[str]) -> None:
-    """Make the records at these storage paths part of the real history, so that their later deletion counts."""
-    if keys := b"".join(map(_digest_path, paths)):
-        txn.put(f"{PREFIX}/{MERGED}/{hashlib.sha256(keys).hexdigest()[:32]}", keys)
-
-
 def digest_value(record: bytes | None) -> bytes:
     """Return the digest of a record, or of its absence."""
     return _ABSENT if record is None else hashlib.sha256(record).digest()[:_DIGEST_BYTES]
-
-
-def _digest_path(path: str) -> bytes:
-    return digest_value(path.encode(errors="surrogatepass"))
 
 
 def _classify_rewound(real: bytes, restored: bytes) -> Origin:

@@ -2,38 +2,44 @@
 
 from __future__ import annotations
 
-import re
+import hashlib
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
+from typing import Any
 
 from holdfast.core.background.garbage_collection import scopes_after
-from holdfast.core.identity.merging import ENTITIES, GROUPS
+from holdfast.core.identity.merging import DEPARTURES, ENTITIES, ENTITIES_WITHOUT_DEPARTURES, GROUPS
 from holdfast.core.identity.mfa.merging import MFA_KEYS, MFA_SETTINGS
 from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
+from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
 from holdfast.core.network.merging import NETWORK_RULES
-from holdfast.core.notifications.records import OUTBOX_NAME
+from holdfast.core.notifications import records as notifications
 from holdfast.core.plugin import obligations
 from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeContext, MergeRule
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.records import decoded
 from holdfast.core.quotas.merging import QUOTAS
+from holdfast.core.recovery.markers import APPLIED
+from holdfast.core.recovery.paths import AREA, ObjectNames
 from holdfast.core.recovery.restore.records import Declarations, MountRef
 from holdfast.core.recovery.unsent import credentials, tables
 from holdfast.core.recovery.unsent.change import Change, Plan, plan_records
-from holdfast.core.recovery.unsent.markers import APPLIED
 from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwords
+from holdfast.core.recovery.unsent.objects import group_by_object
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.transit_keys import TransitKeys
+from holdfast.core.request import Operation
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
@@ -42,8 +48,7 @@ from holdfast.storage.transaction import Transaction
 Planner = Callable[[Transaction], Awaitable[Plan | None]]
 ObjectPlanner = Callable[[Transaction, Mapping[str, str] | None], Awaitable[Plan | None]]
 
-_AREA = re.compile(r"((?:shared|local)/(?:ns/([^/]+)/)?(?:core/)?(mount/[^/]+|[^/]+))(?:/(.*))?", re.DOTALL)
-"""A storage path: its area (a mount, or a part of the core), namespace id, area name, and the path within the area."""
+_ID_CHARS = 12
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,9 +62,17 @@ class UnsentSecret:
 
 
 class Catalog:
-    """The unreplicated changes that this cluster retained when another was promoted. Create it with `load`."""
+    """The unreplicated changes that this cluster retained when another was promoted. Create it with `load`.
 
-    def __init__(self, retained: Retained, plugins: Declarations, context: MergeContext) -> None:
+    detailed: whether each declared object is a change of its own, instead of a part of its mount's.
+    """
+
+    def __init__(
+        self, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext, *, detailed: bool
+    ) -> None:
+        self._is_detailed = detailed
+        self._names = ObjectNames(plugins, (self._load_retained, txn.get), tables=(txn.get, self._load_retained))
+        self._present_names = ObjectNames(plugins, (txn.get,))
         self._retained = retained
         self._plugins = plugins
         self._context = context
@@ -72,18 +85,23 @@ class Catalog:
         self._areas: dict[tuple[str, str, str], list[str]] = defaultdict(list)
 
     @classmethod
-    async def load(cls, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext) -> Catalog:
+    async def load(
+        cls, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext, *, detailed: bool
+    ) -> Catalog:
         """Group the unreplicated records that a failover left behind, and find their API paths.
 
         Paths come from the current mount and namespace tables, or else from the tables that were saved with the
         records.
         """
-        catalog = cls(retained, plugins, context)
+        catalog = cls(retained, txn, plugins, context, detailed=detailed)
         await catalog._load_tables(txn)
         for path in retained.entries:
-            if (match := _AREA.fullmatch(path)) is not None and not is_tombstone(path):
+            if (match := AREA.fullmatch(path)) is not None and not is_tombstone(path):
                 catalog._areas[match[1], match[2] or "", match[3]].append(match[4] or "")
         return catalog
+
+    async def _load_retained(self, path: str) -> bytes | None:
+        return self._retained.value(path)
 
     async def _load_tables(self, txn: Transaction) -> None:
         if (record := self._retained.value(TABLE_PATH)) is not None:
@@ -132,14 +150,31 @@ class Catalog:
                 found += [change async for change in self._of_store(area, scope, name, paths, txn)]
             elif name == "token":
                 found += await self._of_tokens(area, scope, paths, txn)
+                if self._is_detailed and (roles := [path for path in paths if path.startswith("role/")]):
+                    found += await self._of_core_objects(area, scope, name, roles, "auth/token/roles/")
+            elif area == notifications.PREFIX and self._is_detailed:
+                found += await self._of_core_objects(area, scope, name, paths, notifications.MOUNT)
             elif name == "lease":
                 found += await self._of_leases(paths, txn)
             elif area == STATE_PATH:
                 found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
-            elif name not in (MOUNTS_NAME, TABLE_NAME, APPLIED, OUTBOX_NAME, "versions"):  # the nodes' versions
+            elif name not in (MOUNTS_NAME, TABLE_NAME, *_NOT_CHANGES):
                 found += self._of_core(area, scope, name, paths)
         found.sort(key=lambda change: (not change.orphans, not change.is_deletion, change.path))
-        return [*self._of_namespaces(), *self._of_mount_tables(), *found]
+        found = [*self._of_namespaces(), *self._of_mount_tables(), *found]
+        return [await self._add_details(change) async for change in paced(found)] if self._is_detailed else found
+
+    async def _add_details(self, change: Change) -> Change:
+        retained = self._retained
+        identity = (retained.epoch, retained.fork.after, retained.digest, change.kind, change.path, change.identity)
+        digest = hashlib.sha256(repr(identity).encode()).hexdigest()
+        return replace(change, id=digest[:_ID_CHARS], name=change.name or await self._find_name(change.record))
+
+    async def _find_name(self, record: str) -> str:
+        for names in (self._names, self._present_names):
+            if (found := await names.find(record)) is not None and found.name:
+                return found.name
+        return ""
 
     def _scope(self, uuid: str) -> Scope:
         return self._scopes.get(uuid) or Scope("", uuid, f"ns/{uuid}/")
@@ -184,8 +219,8 @@ class Catalog:
     def _is_new_namespace(self, scope: Scope) -> bool:
         return self._retained.is_new(scope.shared(MOUNTS_NAME)) and scope != ROOT
 
-    def _change(self, path: str, kind: str, plan: Planner) -> Change:
-        return Change(path, kind, self._retained.epoch, plan)
+    def _change(self, path: str, kind: str, plan: Planner, **details: Any) -> Change:
+        return Change(path, kind, self._retained, plan, **details)
 
     def _records(self, area: str, paths: list[str]) -> Planner:
         return partial(plan_records, self._retained, f"{area}/", [f"{area}/{path}" if path else area for path in paths])
@@ -205,7 +240,10 @@ class Catalog:
         ]
         for scope in (*deleted, *(scope for scope in scopes if scope.uuid in ours)):
             plan = partial(tables.plan_namespace, self._retained, scope, ours.get(scope.uuid))
-            yield self._change(f"sys/namespaces/{scope.path.removesuffix('/')}", "namespace", plan)
+            path = scope.path.removesuffix("/")
+            parent, separator, own_name = path.rpartition("/")
+            lookup = Lookup(f"{parent}{separator}sys/namespaces/{own_name}")
+            yield self._change(f"sys/namespaces/{path}", "namespace", plan, identity=scope.uuid, lookup=lookup)
 
     def _of_mount_tables(self) -> Iterator[Change]:
         for namespace, table in self._retained_tables.items():
@@ -215,15 +253,16 @@ class Catalog:
             for uuid, path in (disabled | ours).items():
                 api_path = f"sys/{path}" if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"
                 plan = partial(tables.plan_mount, self._retained, scope, table, uuid)
-                yield self._change(scope.path + api_path.removesuffix("/"), "mount", plan)
+                api_path = scope.path + api_path.removesuffix("/")
+                yield self._change(api_path, "mount", plan, identity=uuid, lookup=Lookup(api_path))
 
     async def _of_mount(
         self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction
     ) -> AsyncIterator[Change]:
         """Group a mount's unreplicated records into changes that can be re-applied independently.
 
-        Each object of a merge rule is one change. All other records form a single change, because only the engine knows
-        how they relate.
+        Each object of a merge rule is one change. So is each object of the plugin's layout, in the detailed list. All
+        other records form a single change, because only the engine knows how they relate.
         """
         uuid = name.removeprefix("mount/")
         mount_path = self._mount_path(scope, name)
@@ -232,13 +271,17 @@ class Catalog:
                 report = partial(self._plan_stranded, scope, uuid, f"{area}/{path}")
                 yield self._change(f"{mount_path}{path.removeprefix('~')}/object", "obligation", report)
         merged = self._merged(area, scope, name, paths, self._rules(area, scope, name))
-        yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged))
+        for change in await self._of_copies(area, merged, mount_path, "engine"):
+            yield replace(change, plan=partial(self._plan_in_mount, scope, uuid, change.plan))
         plan_object = partial(
             merged.plan_object, provide_keys=TransitKeys(scope, partial(self._mount_at, scope)).provide
         )
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_object, scope, uuid, partial(plan_object, rule, changed))
-            yield self._of_object(mount_path, rule, changed, plan)
+            change = self._of_object(area, mount_path, rule, changed, plan)
+            if rule.kind == "secret" and self._mounts[uuid][1].options.get("version") != "1":
+                change = replace(change, lookup=Lookup(f"{mount_path}data/{changed.path}"))
+            yield change
 
     async def _of_store(
         self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction
@@ -246,19 +289,49 @@ class Catalog:
         """Group the records of a part of the core that has merge rules."""
         kind, api_path, rules = _CORE_STORES[name]
         base = scope.path + api_path
+        if self._is_detailed and ENTITIES in rules:
+            rules = [*(ENTITIES_WITHOUT_DEPARTURES if rule is ENTITIES else rule for rule in rules), DEPARTURES]
         merged = self._merged(area, scope, name, paths, rules)
-        yield self._change(base, kind, partial(self._plan_in_namespace, scope, merged.plan_other_records))
+        for change in await self._of_copies(area, merged, base, kind):
+            yield replace(change, plan=partial(self._plan_in_namespace, scope, change.plan))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_in_namespace, scope, partial(merged.plan_object, rule, changed))
-            yield self._of_object(base, rule, changed, plan)
+            yield self._of_object(area, base, rule, changed, plan)
 
-    def _of_object(self, base: str, rule: MergeRule, changed: ChangedObject, plan: Planner) -> Change:
-        change = self._change(base + changed.path, rule.kind, plan)
-        return replace(change, is_choice=changed.is_choice, is_deletion=changed.is_deletion)
+    async def _of_core_objects(self, area: str, scope: Scope, name: str, paths: list[str], base: str) -> list[Change]:
+        changes = await self._of_copies(area, self._merged(area, scope, name, paths, ()), scope.path + base, "system")
+        return [replace(change, plan=partial(self._plan_in_namespace, scope, change.plan)) for change in changes]
 
-    async def _plan_engine(self, scope: Scope, uuid: str, merged: MergedArea, txn: Transaction) -> Plan | None:
+    async def _of_copies(self, area: str, merged: MergedArea, base: str, kind: str) -> list[Change]:
+        """Return the changes of the records that no rule merges. base, kind: those of the area's own row."""
+        if not self._is_detailed:
+            return [self._change(base, kind, merged.plan_other_records)]
+        changes = []
+        for group in await group_by_object(self._names, self._retained, area, merged.copied_paths):
+            change = self._change(base, kind, partial(merged.plan_group, group), identity=area, part_of=base)
+            if (owner := group.owner) is not None:
+                change = replace(change, path=owner.path, kind=owner.kind, record=owner.record, lookup=owner.lookup)
+            changes.append(change)
+        return changes
+
+    def _of_object(self, area: str, base: str, rule: MergeRule, changed: ChangedObject, plan: Planner) -> Change:
+        is_named_by_path = rule.kind != "secret" and "/" in changed.name
+        main = changed.name if is_named_by_path else next(iter(changed.records), "")
+        return self._change(
+            base + changed.path,
+            rule.kind,
+            plan,
+            is_choice=changed.is_choice,
+            is_deletion=changed.is_deletion,
+            part_of=changed.part_of and base + changed.part_of,
+            record=f"{area}/{main}",
+            identity=f"{area}/{rule.owned[0]}/{changed.name}",
+            lookup=Lookup(base + changed.path),
+        )
+
+    async def _plan_in_mount(self, scope: Scope, uuid: str, planner: Planner, txn: Transaction) -> Plan | None:
         mount = await _present_mount(txn, scope, uuid)
-        return _require(await merged.plan_other_records(txn), "mount", present=mount is not None)
+        return _require(await planner(txn), "mount", present=mount is not None)
 
     async def _plan_object(self, scope: Scope, uuid: str, planner: ObjectPlanner, txn: Transaction) -> Plan | None:
         mount = await _present_mount(txn, scope, uuid)
@@ -306,7 +379,9 @@ class Catalog:
                 indexes[token_hash].append(access_key)
             plan = partial(credentials.plan_token, self._retained, area, revoked, token_hash, indexes[token_hash])
             api_path = f"{scope.path}auth/token/accessors/{entry.accessor}"
-            change = self._change(api_path, "token", partial(self._plan_in_namespace, scope, plan))
+            lookup = Lookup(f"{scope.path}auth/token/lookup-accessor", Operation.UPDATE, {"accessor": entry.accessor})
+            plan = partial(self._plan_in_namespace, scope, plan)
+            change = self._change(api_path, "token", plan, record=path, name=entry.display_name, lookup=lookup)
             had_parent = any(index.startswith(f"{area}/child/") for index in indexes[token_hash])
             found.append(replace(change, orphans=entry.orphan and had_parent))
         if self._retained.value(f"{area}/salt") is not None:  # a salt is deleted only together with its namespace
@@ -328,7 +403,13 @@ class Catalog:
         changed = [path.removeprefix("entry/") for path in paths if path.startswith("entry/")]
         plan = partial(credentials.plan_lease, self._retained, jobs, self._now)
         return [
-            self._change(f"sys/leases/{lease_id}", "lease", partial(plan, lease_id))
+            self._change(
+                f"sys/leases/{lease_id}",
+                "lease",
+                partial(plan, lease_id),
+                record=f"{LEASES_PREFIX}/entry/{lease_id}",
+                lookup=Lookup("sys/leases/lookup", Operation.UPDATE, {"lease_id": lease_id}),
+            )
             for lease_id in dict.fromkeys(changed + await credentials.find_covered(self._retained, jobs, txn))
         ]
 
@@ -346,8 +427,13 @@ class Catalog:
             records: Planner = self._merged(area, scope, name, members, ()).plan_other_records
             if name in _OF_TOKENS:
                 records = partial(_OF_TOKENS[name], self._retained, scope, area, members)
-            yield self._change(scope.path + group, kind, partial(self._plan_in_namespace, scope, records))
+            plan = partial(self._plan_in_namespace, scope, records)
+            lookup = Lookup(scope.path + group) if kind == "policy" else None
+            yield self._change(scope.path + group, kind, plan, identity=area, lookup=lookup)
 
+
+_NOT_CHANGES = (APPLIED, notifications.OUTBOX_NAME, "versions")
+"""The markers, the queued notifications and the nodes' versions."""
 
 _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
     "identity": ("identity", "identity/", (ENTITIES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS, MFA_SETTINGS)),

@@ -9,8 +9,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from holdfast.core.plugin.internal.layout import Lookup
+from holdfast.core.recovery.markers import Marker
 from holdfast.core.recovery.merge.planning import Page
-from holdfast.core.recovery.unsent.markers import Marker
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -72,16 +73,30 @@ class Change:
 
     path: str
     kind: str
-    epoch: str
+    retained: Retained
     plan: Callable[[Transaction], Awaitable[Plan | None]]
     orphans: bool = False
     is_choice: bool = False
     is_deletion: bool = False
+    part_of: str = ""
+    """For a row that only the detailed list has: the path of the default row that includes it."""
+    record: str = ""
+    """The storage path of its main record."""
+    identity: str = ""
+    """Tells it from other changes with the same path."""
+    lookup: Lookup | None = None
+    """None if no API path returns its object."""
+    name: str = ""
+    """What people call the object, if the path has only IDs."""
+    id: str = ""
+    """Selects only this change. Only the detailed list has IDs."""
 
     def is_selected(self, prefix: str) -> bool:
         """Return whether a path selects this change. prefix: empty, or with a final "/"."""
         path = f"{self.path}/"
-        return path == prefix if self.is_choice else path.startswith(prefix)
+        if self.is_choice:
+            return path == prefix
+        return path.startswith(prefix) or f"{self.part_of}/".startswith(prefix)
 
 
 async def add_once(plan: Plan, retained: Retained, path: str, txn: Transaction) -> None:

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
-
-import msgspec
 
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.internal.merging import (
-    COMPARED,
     ChangedObject,
     Ciphertext,
     Merge,
@@ -27,9 +23,11 @@ from holdfast.core.plugin.internal.merging import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
+from holdfast.core.recovery.markers import AreaMarkers, MergeMarkers
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.core.recovery.merge.planning import MergePlan, Page, plan_merge
 from holdfast.core.recovery.unsent.change import Plan, add_once, plan_records
+from holdfast.core.recovery.unsent.objects import RecordGroup
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.root_credentials import RootCredentials
 from holdfast.core.shares.queue import Tenant
@@ -38,10 +36,6 @@ from holdfast.storage.transaction import Transaction
 
 ProvideKeys = Callable[[Plan | None, Sequence[Ciphertext], Transaction], Awaitable[Plan | None]]
 
-_COMPLETED = "merged"
-"""The folder of a mount that marks what was added, so that repeating the command revives nothing."""
-
-_ONCE = (Step.ADOPT, Step.RECOVER)
 _REMEDIES = {Step.RECOVER: ": `unsent apply -recover-as=NAME PATH` stores the unsent key, disabled"}
 
 
@@ -87,10 +81,13 @@ class MergedArea:
         self._rules = [rule for rule in rules if rule.after_failover]
         self._context = context
         self._paths = paths
+        self._decrypted: Records | None = None
         self._keys: dict[str, tuple[MergeRule, ChangedObject]] | None = None
 
     async def _decrypt(self) -> Records:
-        return {path: self._retained.value(f"{self._area}/{path}") async for path in paced(self._paths)}
+        if self._decrypted is None:
+            self._decrypted = {path: self._retained.value(f"{self._area}/{path}") async for path in paced(self._paths)}
+        return self._decrypted
 
     def _is_new(self, storage_path: str) -> bool:
         return self._is_new_area or self._retained.is_new(storage_path)
@@ -124,23 +121,43 @@ class MergedArea:
                 unreadable = ChangedObject(name=rule.owned[0], path="", records={})
                 yield replace(rule, merge=partial(_report, error.message)), unreadable
 
-    async def plan_other_records(self, txn: Transaction) -> Plan | None:
-        """Plan to copy the records that no rule merges."""
+    @cached_property
+    def copied_paths(self) -> list[str]:
+        """The records that no rule merges."""
         owners = [rule for rule in self._rules if not rule.copies_unprotected]
-        paths = [path for path in self._paths if not any(rule.owns(path) for rule in owners)]
+        return [path for path in self._paths if not any(rule.owns(path) for rule in owners)]
+
+    @cached_property
+    def _markers(self) -> AreaMarkers:
+        last = max(map(self._locate, self._paths), key=self._retained.position_of)
+        return AreaMarkers(self._retained, self._locate(min(self._paths)), last)
+
+    async def _plan_copies(self, paths: Sequence[str], txn: Transaction) -> Plan | None:
         for protects in (rule.protects for rule in self._rules if rule.protects is not None and paths):
             histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
             paths = [path async for path in paced(paths) if not await protects(histories, path)]
         stored = [self._locate(path) for path in paths]
-        plan = await plan_records(self._retained, f"{self._area}/", stored, txn, self._is_new)
+        return await plan_records(self._retained, f"{self._area}/", stored, txn, self._is_new)
+
+    async def plan_other_records(self, txn: Transaction) -> Plan | None:
+        """Plan to copy all of `copied_paths`."""
+        plan = await self._plan_copies(self.copied_paths, txn)
         if plan is not None and plan.action == "write":
-            await add_once(plan, self._retained, self._locate(min(self._paths)), txn)
+            await add_once(plan, self._retained, self._markers.first, txn)
         return plan
 
-    def _marker_prefix(self, changed: ChangedObject) -> str:
-        unsent = sorted(item for item in changed.records.items() if item[0] != COMPARED)
-        digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, unsent))).hexdigest()
-        return f"{self._area}/{_COMPLETED}/{digest[:32]}"
+    async def plan_group(self, group: RecordGroup, txn: Transaction) -> Plan | None:
+        """Plan to copy those of `copied_paths` that belong to one object."""
+        if (plan := await self._plan_copies(group.paths, txn)) is None:
+            return None
+        main = self._area if group.owner is None else group.owner.record
+        if plan.action == "write":
+            plan.marker, conflict = await self._markers.check_object(main, plan.writes, txn)
+            plan.conflict = plan.conflict or conflict
+        if main in plan.writes and group.owner is not None:
+            plan.action = "delete" if plan.writes[main] is None else "write"
+            plan.records = {}
+        return plan
 
     async def check_decrypts(self, name: str, data: bytes, txn: Transaction, pages: Sequence[Page] | None) -> None:
         """Raise unless a key of this mount decrypts, after these writes. None stands for all unsent records."""
@@ -182,24 +199,20 @@ class MergedArea:
     async def _plan(
         self, rule: MergeRule, changed: ChangedObject, txn: Transaction, context: MergeContext
     ) -> tuple[MergePlan, Plan | None]:
-        markers: dict[Step, str] = {}
-        progress_path = None
-        if rule.marks_adoption:
-            prefix = self._marker_prefix(changed)
-            markers = {step: f"{prefix}-{step}" for step in _ONCE}
-            progress_path = f"{prefix}-progress"
+        markers = MergeMarkers(self._area, changed) if rule.marks_adoption else None
+        progress_path = None if markers is None else markers.progress_path
         context = replace(
             context,
             synced=self._synced(),
             is_new=self._is_new_object,
             permitted={*context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
-            completed=[step for step, path in markers.items() if await txn.get(path) is not None],
+            completed=() if markers is None else await markers.find_completed(txn),
         )
         merged = await plan_merge(rule, changed, txn, self._area, context, progress_path=progress_path)
         return merged, self._to_plan(rule, changed, merged, markers)
 
     def _to_plan(
-        self, rule: MergeRule, changed: ChangedObject, merged: MergePlan, markers: Mapping[Step, str]
+        self, rule: MergeRule, changed: ChangedObject, merged: MergePlan, markers: MergeMarkers | None
     ) -> Plan | None:
         steps = {step for step, _ in (*merged.taken, *merged.remaining)}
         if not steps:
@@ -210,9 +223,8 @@ class MergedArea:
         plan = Plan("write", pages=merged.pages, shares_batch=rule.shares_batches and len(merged.pages) == 1)
         if changed.is_deletion or steps == {Step.RETIRE}:
             plan.action = "revoke" if rule.retires_unforced else "delete"
-        for step, _ in merged.taken:
-            if step in markers:
-                merged.pages[-1].writes[markers[step]] = b""
+        if markers is not None and merged.taken:
+            merged.pages[-1].writes.update(markers.encode(step for step, _ in merged.taken))
         reason = "; ".join(detail + _REMEDIES.get(step, "") for step, detail in merged.remaining)
         if any(step in (Step.RETIRE, Step.CONFIGURE) for step, _ in merged.remaining):
             plan.conflict = reason

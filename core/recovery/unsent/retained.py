@@ -40,6 +40,8 @@ class Retained:
 
     epoch: str
     fork: Fork
+    digest: bytes = b""
+    """Tells it from other data that was retained at the same fork."""
     entries: dict[str, Entry] = field(default_factory=dict, repr=False)
     created: set[bytes] = field(default_factory=set, repr=False)
     """The keys of the records that are known not to have existed at the fork."""
@@ -90,7 +92,7 @@ async def open_retained(
             if part.keyring not in barriers:
                 barriers[part.keyring] = Barrier(open_keyring(part.keyring), bytes)
             barrier, fork = barriers[part.keyring], part.fork or _UNKNOWN_FORK
-            retained = by_fork.setdefault((part.epoch, fork, part.digest), Retained(part.epoch, fork))
+            retained = by_fork.setdefault((part.epoch, fork, part.digest), Retained(part.epoch, fork, part.digest))
             retained.created.update(part.created)
             entries = retained.entries
             for key, stored in part.records:

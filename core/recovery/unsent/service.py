@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from itertools import islice
 from typing import Any
 
 from holdfast.cluster.replication.unsent import UnsentPart
@@ -15,15 +15,18 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
 from holdfast.core.plugin.internal.merging import MergeContext, Step
+from holdfast.core.plugin.internal.node_actions import ReadAsCaller
+from holdfast.core.recovery.markers import prune_some
 from holdfast.core.recovery.restore.records import Declarations
 from holdfast.core.recovery.unsent.catalog import Catalog
 from holdfast.core.recovery.unsent.change import Change, Plan
-from holdfast.core.recovery.unsent.markers import prune_some
 from holdfast.core.recovery.unsent.retained import open_retained
+from holdfast.core.recovery.unsent.rows import describe, read_sides
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotFound
 from holdfast.storage.batch import Batch
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import Keyring
+from holdfast.storage.overlay import Overlay
 from holdfast.storage.transaction import Transaction
 
 APPLIED_MAX = 1000
@@ -34,9 +37,10 @@ LISTED_MAX = 1000
 
 BATCH_CHANGES, BATCH_BYTES = 50, 512 * 1024
 ATTEMPTS = 5
-RECORDS_SHOWN_MAX = 100
 
 _PRUNE_TIMEOUT_S = 5.0
+
+_NO_SUCH_CHANGE = "no unsent change matches this ID: see `holdfast operator replication unsent list`"
 
 _RECORD_OVERHEAD_BYTES = 4096
 """An upper bound on a record's key and envelope."""
@@ -90,6 +94,7 @@ class UnsentChanges:
         self._begin = begin
         self._commit = commit
         self._now = now
+        self._is_preview = False
 
     async def summarize(self) -> dict[str, Any]:
         """Return the unreplicated KV secrets and the number of other unreplicated records, even if
@@ -104,13 +109,18 @@ class UnsentChanges:
             ]
             return {"secrets": secrets, "other_records": sum(catalog.count_other_records() for catalog in catalogs)}
 
-    async def list_changes(self, path: str = "", *, after: str = "", limit: int = LISTED_MAX) -> Page:
+    async def list_changes(
+        self, path: str = "", *, after: str = "", limit: int = LISTED_MAX, detailed: bool = False, change_id: str = ""
+    ) -> Page:
         """Return one page of the changes at or below a path that the present state does not include, sorted by path.
 
-        after: `next` of the previous page. A page exceeds `limit` only to include all changes of its last path."""
+        after: `next` of the previous page. A page exceeds `limit` only to include all changes of its last path.
+        detailed: whether each user, role or similar object is a change of its own, with an ID.
+        change_id: select only this change of the detailed list. Raises NotFound.
+        """
         page = Page()
-        async with self._catalogs() as catalogs:
-            selected = [change for change in await self._select(catalogs, path) if not after or change.path > after]
+        async with self._catalogs(detailed=detailed or bool(change_id)) as catalogs:
+            selected = [one for one in await self._select(catalogs, path, change_id) if not after or one.path > after]
             for turn, change in enumerate(sorted(selected, key=lambda change: change.path), 1):
                 await throttle(turn)
                 if (plan := await change.plan(self._begin())) is None:
@@ -118,8 +128,16 @@ class UnsentChanges:
                 if len(page.changes) >= limit and change.path != page.changes[-1]["path"]:
                     page.next = page.changes[-1]["path"]
                     break
-                page.changes.append(_describe(change, plan))
+                page.changes.append(describe(change, plan))
         return page
+
+    async def read_change(self, path: str, change_id: str, read: ReadAsCaller) -> dict[str, Any]:
+        """Return a row of the detailed list, with its object on both sides. Raises NotFound."""
+        async with self._catalogs(detailed=True) as catalogs:
+            for change in await self._select(catalogs, "", change_id):
+                if change.path.strip("/") == path.strip("/") and (plan := await change.plan(self._begin())) is not None:
+                    return describe(change, plan) | await read_sides(change, self._begin, read)
+        raise NotFound(_NO_SUCH_CHANGE)
 
     async def read_secret(self, path: str) -> dict[str, Any]:
         """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound."""
@@ -134,19 +152,41 @@ class UnsentChanges:
         """Raise FailedPrecondition while a node may run a release that ignores `recover_as`."""
         (await self._begin().feature_level()).require(FeatureLevel.V0_7, "Recovering a key under another name")
 
-    async def apply(self, path: str = "", *, force: bool = False, recover_as: str = "") -> ApplyResult:
+    async def check_may_detail(self) -> None:
+        """Raise FailedPrecondition while a node may run a release that ignores `detailed` and `id`."""
+        (await self._begin().feature_level()).require(FeatureLevel.V0_9, "Selecting single unsent changes")
+
+    def for_preview(self) -> UnsentChanges:
+        """Return a copy whose `apply` commits only to memory, and does not stop at APPLIED_MAX."""
+        overlay = Overlay()
+
+        async def commit(batch: Batch) -> bool:
+            overlay.apply(batch)
+            return True
+
+        preview = copy.copy(self)
+        preview._begin = lambda: overlay.on_top_of(self._begin())  # noqa: SLF001
+        preview._commit = commit  # noqa: SLF001
+        preview._is_preview = True  # noqa: SLF001
+        return preview
+
+    async def apply(
+        self, path: str = "", *, force: bool = False, recover_as: str = "", detailed: bool = False, change_id: str = ""
+    ) -> ApplyResult:
         """Re-apply the unreplicated changes at or below a path. Idempotent.
 
         force: also re-apply those that may undo a change at the new primary.
         recover_as: the new name of the colliding key at the path.
+        detailed, change_id: as for `list_changes`.
         """
         result = ApplyResult()
-        async with self._catalogs((Step.RETIRE, Step.CONFIGURE) if force else (), recover_as) as catalogs:
-            changes = await self._select(catalogs, path)
-            if recover_as and {change.path for change in changes} != {path.strip("/")}:
+        forced = (Step.RETIRE, Step.CONFIGURE) if force else ()
+        async with self._catalogs(forced, recover_as, detailed=detailed or bool(change_id)) as catalogs:
+            changes = await self._select(catalogs, path, change_id)
+            if recover_as and not change_id and {change.path for change in changes} != {path.strip("/")}:
                 raise InvalidArgument("recover_as names one key: set `path` to its path in the list", field="path")
             position = 0
-            while position < len(changes) and len(result.applied) < APPLIED_MAX:
+            while position < len(changes) and (self._is_preview or len(result.applied) < APPLIED_MAX):
                 for _ in range(ATTEMPTS):
                     if done := await self._apply_batch(changes[position : position + BATCH_CHANGES], result, force):
                         position += done
@@ -183,7 +223,7 @@ class UnsentChanges:
             if plan is not None and plan.pages:
                 if txn.writes and (not plan.shares_batch or txn.written_bytes + plan.pages[0].size > BATCH_BYTES):
                     break
-                description = _describe(change, replace(plan, conflict="", blocked=""))
+                description = describe(change, replace(plan, conflict="", blocked=""))
                 if plan.shares_batch:
                     if not await plan.pages[0].write(txn):
                         return 0
@@ -194,9 +234,9 @@ class UnsentChanges:
                     txn = self._begin()
                     result.applied.append(description)
                 if plan.blocked or plan.conflict:
-                    skipped.append(_describe(change, plan))
+                    skipped.append(describe(change, plan))
             elif plan is not None and (plan.blocked or (plan.conflict and not force)):
-                skipped.append(_describe(change, plan))
+                skipped.append(describe(change, plan))
             elif plan is not None:
                 pages = _paginate(plan)
                 if handled and (len(pages) > 1 or txn.written_bytes + _size(pages[0]) > BATCH_BYTES):
@@ -204,12 +244,12 @@ class UnsentChanges:
                 if len(pages) > 1:
                     if not await self._commit_pages(pages, txn):
                         return 0
-                    result.applied.append(_describe(change, plan))
+                    result.applied.append(describe(change, plan))
                     return 1
                 _write(txn, pages[0])
                 if plan.edit is not None:
                     await plan.edit(txn)
-                applied.append(_describe(change, plan))
+                applied.append(describe(change, plan))
             handled += 1
         if txn.writes and not await self._commit(txn.batch()):
             return 0
@@ -240,13 +280,20 @@ class UnsentChanges:
                 return False
         return True
 
-    async def _select(self, catalogs: Sequence[Catalog], path: str) -> list[Change]:
+    async def _select(self, catalogs: Sequence[Catalog], path: str, change_id: str) -> list[Change]:
         prefix = f"{path.strip('/')}/".lstrip("/")
         changes = [change for catalog in catalogs for change in await catalog.changes(self._begin())]
-        return [change for change in changes if change.is_selected(prefix)]
+        if not change_id:
+            return [change for change in changes if change.is_selected(prefix)]
+        selected = [change for change in changes if change.id == change_id]
+        if len(selected) != 1:
+            raise NotFound(_NO_SUCH_CHANGE)
+        return selected
 
     @asynccontextmanager
-    async def _catalogs(self, forced: Collection[Step] = (), new_name: str = "") -> AsyncIterator[list[Catalog]]:
+    async def _catalogs(
+        self, forced: Collection[Step] = (), new_name: str = "", *, detailed: bool = False
+    ) -> AsyncIterator[list[Catalog]]:
         async with open_retained(self._parts(), self._open_keyring) as forks:
             catalogs = []
             for retained in forks:
@@ -256,24 +303,12 @@ class UnsentChanges:
                     generate=asyncio.to_thread,
                     forked=datetime.fromtimestamp(retained.fork.at_ms / 1000, UTC),
                     after_restore=False,
+                    replicated_revision=retained.fork.after,
                     permitted={Step.ADOPT, *forced, *([Step.RECOVER] if new_name else [])},
                     new_name=new_name,
                 )
-                catalogs.append(await Catalog.load(retained, self._begin(), self._plugins, context))
+                catalogs.append(await Catalog.load(retained, self._begin(), self._plugins, context, detailed=detailed))
             yield catalogs
-
-
-def _describe(change: Change, plan: Plan) -> dict[str, Any]:
-    return {
-        "path": change.path,
-        "kind": change.kind,
-        "action": plan.action,
-        "status": plan.status,
-        "reason": plan.blocked or plan.conflict,
-        "records": dict(islice(plan.records.items(), RECORDS_SHOWN_MAX)),
-        "record_count": len(plan.records),
-        "epoch": change.epoch,
-    }
 
 
 def _paginate(plan: Plan) -> list[dict[str, bytes | None]]:
@@ -289,7 +324,7 @@ def _paginate(plan: Plan) -> list[dict[str, bytes | None]]:
         size += length
     if plan.marker is not None:
         for page in pages:
-            page[plan.marker.path] = plan.marker.encode(page, is_last=page is pages[-1])
+            page.update(plan.marker.encode(page, is_last=page is pages[-1]))
     return pages
 
 

@@ -25,7 +25,7 @@ LogIn = Callable[[str, Deadline], Awaitable[None]]
 
 async def is_restored(view: StorageView, path: str) -> bool:
     """Return whether a record's unfinished change began before the last restore."""
-    began_under = await view.get(_intent_path(path)) or b""
+    began_under = await view.get(intent_path(path)) or b""
     restore_id = await _restore_id(view)  # a promoted cluster has only the start of its former primary's
     return began_under == _ADOPTED or not began_under.startswith(restore_id)
 
@@ -33,19 +33,19 @@ async def is_restored(view: StorageView, path: str) -> bool:
 async def mark_current(view: StorageView, path: str) -> None:
     """Note that a record's change begins now, with a fresh password."""
     if restore_id := await _restore_id(view):
-        view.put(_intent_path(path), restore_id)
-    elif await view.get(_intent_path(path)) is not None:
+        view.put(intent_path(path), restore_id)
+    elif await view.get(intent_path(path)) is not None:
         clear(view, path)
 
 
 def mark_restored(view: StorageView, path: str) -> None:
     """Note that a record's change comes from the state that a restore replaced."""
-    view.put(_intent_path(path), _ADOPTED)
+    view.put(intent_path(path), _ADOPTED)
 
 
 def clear(view: StorageView, path: str) -> None:
     """Delete the note about a record."""
-    view.delete(_intent_path(path))
+    view.delete(intent_path(path))
 
 
 async def find_working_password(log_in: LogIn, current: str, pending: str, until: Deadline) -> str:
@@ -91,5 +91,6 @@ async def _restore_id(view: StorageView) -> bytes:
     return b"" if read is None else await read()
 
 
-def _intent_path(path: str) -> str:
+def intent_path(path: str) -> str:
+    """Return where the intent of the record at a path is stored."""
     return f"intent/{hashlib.sha256(path.encode()).hexdigest()}"

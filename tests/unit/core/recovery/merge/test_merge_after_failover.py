@@ -10,9 +10,9 @@ from support.node.failover import Failover
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.recovery.markers import APPLIED
 from holdfast.core.recovery.merge import planning
 from holdfast.core.recovery.unsent import service
-from holdfast.core.recovery.unsent.markers import APPLIED
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from holdfast.storage.batch import Batch
 from holdfast.storage.transaction import Transaction

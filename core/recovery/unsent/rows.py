@@ -1,0 +1,101 @@
+"""Describes an unsent change to an operator: its row in the list, and its object on each side."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.node_actions import ReadAsCaller
+from holdfast.core.plugin.names import paced
+from holdfast.core.recovery.unsent.change import Change, Plan
+from holdfast.core.recovery.unsent.retained import Retained
+from holdfast.core.request import Response
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+    Unimplemented,
+)
+from holdfast.storage.overlay import Overlay
+from holdfast.storage.transaction import Transaction
+
+RECORDS_SHOWN_MAX = 100
+
+_TIME_FIELDS = ("created", "issued", "updated", "renewed")
+_OF_ONE_SIDE = (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented)
+
+
+def describe(change: Change, plan: Plan) -> dict[str, Any]:
+    """Return the row of a change."""
+    row = {
+        "path": change.path,
+        "kind": change.kind,
+        "action": plan.action,
+        "status": plan.status,
+        "reason": plan.blocked or plan.conflict,
+        "records": dict(islice(plan.records.items(), RECORDS_SHOWN_MAX)),
+        "record_count": len(plan.records),
+        "epoch": change.retained.epoch,
+    }
+    if not change.id:
+        return row
+    synced = _find_synced(change.retained)
+    time = _find_time(change)
+    is_of_this_change = time is not None and (synced is None or time >= synced)
+    return row | {
+        "id": change.id,
+        "name": change.name,
+        "time": rfc3339(time) if time and is_of_this_change else None,
+        "not_before": synced and rfc3339(synced),
+    }
+
+
+def _find_synced(retained: Retained) -> datetime | None:
+    """Return a time before all unsent changes, if one is known. What a filter excluded may have any age."""
+    fork = retained.fork
+    is_known = 0 < fork.synced_ms < fork.at_ms and not fork.gaps
+    return datetime.fromtimestamp(fork.synced_ms / 1000, UTC) if is_known else None
+
+
+def _find_time(change: Change) -> datetime | None:
+    """Return the latest time that the unsent record has of itself. Storage keeps no time of a write."""
+    fields = None
+    with suppress(msgspec.DecodeError, ValueError, TypeError):
+        fields = msgspec.msgpack.decode(change.retained.value(change.record) or b"")
+    if not isinstance(fields, dict):
+        return None
+    return max((time for name in _TIME_FIELDS if isinstance(time := fields.get(name), datetime)), default=None)
+
+
+async def read_sides(change: Change, begin: Callable[[], Transaction], read: ReadAsCaller) -> dict[str, Any]:
+    """Return what a read of a change's object returns to the caller, at the primary and with the unsent records."""
+    if change.lookup is None:
+        unreadable = {"data": None, "error": "no API path returns these records"}
+        return {"primary": unreadable, "unsent": unreadable}
+    overlay = Overlay()
+    async for path, entry in paced(change.retained.entries.items()):
+        txn = begin()
+        if (value := entry.value) is None:
+            txn.delete(path)
+        else:
+            txn.put(path, value)
+        overlay.apply(txn.batch())
+    return {
+        "primary": await _read_side(read(change.lookup, None)),
+        "unsent": await _read_side(read(change.lookup, overlay.on_top_of(begin()))),
+    }
+
+
+async def _read_side(reading: Awaitable[Response]) -> dict[str, Any]:
+    try:
+        return {"data": (await reading).data, "error": ""}
+    except _OF_ONE_SIDE as error:
+        return {"data": None, "error": error.message}
