@@ -494,8 +494,16 @@ class Core:
         store_cluster_address(txn, self._settings.api_url)
         return await self.create_root_token(txn)
 
+    def on_sealed(self, _reason: str) -> None:
+        """Drop everything that was decrypted."""
+        self.clear_caches()
+
+    def on_state_replaced(self) -> None:
+        """Drop everything that was read from the former state."""
+        self.clear_caches()
+
     def clear_caches(self) -> None:
-        """Clear all caches of decrypted data. Call this when the node is sealed or its state is replaced."""
+        """Clear all caches of decrypted data."""
         self._cache.clear()
         self._admission.policy.clear_caches()
         self._guards.network.clear_caches()

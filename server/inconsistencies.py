@@ -68,15 +68,18 @@ class Inconsistencies(Collector):
                 self._unsent[id_] = found
             self._log(id_, found.problem)
 
-    def clear(self) -> None:
-        """Drop the decrypted names. Call this when the node is sealed."""
+    def on_sealed(self, _reason: str) -> None:
+        """Drop the decrypted names."""
+        self._clear()
+
+    def _clear(self) -> None:
         self._unsent.clear()
         self._stored = frozenset()
 
     async def step(self) -> float:
         """Send the new reports to the leader, and count the stored ones. This is a LeaderLoop step for every node."""
         if not self._may_write():
-            self.clear()
+            self._clear()
             return IdlePause(EVERY_S)
         self._stored = frozenset(await self._transaction().list(reports.PREFIX, limit=reports.REPORTS_MAX))
         if self._stored and self._consensus.leader_term():

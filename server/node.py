@@ -91,10 +91,9 @@ class Node:
             )
             for job in host.select_jobs(list_jobs(base, consensus, audit, keys, leader, members, requests, health))
         }
-        self._reactions = Reactions(
-            base=base, consensus=consensus, audit=audit, leader=leader, requests=requests, health=health, host=host
-        )
-        consensus.raft.on_replaced(self._reactions.on_state_replaced)
+        parts = (base, consensus, audit, keys, leader, members, requests, health)
+        self.reactions = Reactions(parts, consensus, host, health.node.announce_change)
+        consensus.raft.on_replaced(self.reactions.on_replaced)
 
     @property
     def version(self) -> str:
@@ -124,7 +123,7 @@ class Node:
         member_ids = [peer.member.node_id for peer in consensus.raft.status().peers]
         ignored = find_ignored(self.base.config, initialized=consensus.seal.initialized, members=member_ids)
         self.members.ignored_settings.extend(ignored)
-        consensus.seal.on_change(self._reactions.on_seal_change)
+        consensus.seal.on_change(self.reactions.on_seal_change)
         self.keys.sealing.start()
         self.requests.watches.start()
         self.leader.snapshots.start()

@@ -128,12 +128,16 @@ class Hsm:
         flags = await self._run(HsmRequest(operation="find", label="", value=msgspec.msgpack.encode(keys)), USE_S)
         return list(map(bool, flags))
 
-    def open(self) -> None:
+    def on_unsealed(self) -> None:
         """Accept requests again; the next one logs in."""
         self._closed = False
 
+    def on_sealed(self, _reason: str) -> None:
+        """Close, because a sealed node must not use any key."""
+        self.close()
+
     def close(self) -> None:
-        """Kill the workers and reject requests, because a sealed node must not use any key."""
+        """Kill the workers and reject requests."""
         self._closed = True
         for process in self._processes():
             if process.returncode is None:

@@ -111,13 +111,21 @@ class Notifier:
         states = Counter(state_of(one, progress[one.id]) for one in term.recorder.subscriptions.values())
         return Status(states, len(term.outbox))
 
-    def resume(self) -> None:
-        """Keep the writes until the next step knows whether they are needed. Call this when the node is unsealed."""
+    def on_unsealed(self) -> None:
+        """Keep the writes until the next step knows whether they are needed."""
         self._tail.start()
         self._has_work.set()
 
+    def on_sealed(self, _reason: str) -> None:
+        """Stop sending, and drop everything that was decrypted."""
+        self.clear()
+
+    def on_state_replaced(self) -> None:
+        """Start again, because the state was replaced without the writes that led to it."""
+        self.reset()
+
     def clear(self) -> None:
-        """Stop sending, and drop everything that was decrypted. Call this when the node is sealed."""
+        """Stop sending, and drop everything that was decrypted."""
         if self._term is not None:
             self._term.recorder.term = 0
             self._term = None
@@ -125,7 +133,7 @@ class Notifier:
             task.cancel()
 
     def reset(self) -> None:
-        """Also drop the kept writes. Call this when the state was replaced without them."""
+        """Also drop the kept writes."""
         self.clear()
         self._tail.stop()
         self._has_work.set()

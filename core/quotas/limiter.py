@@ -92,6 +92,10 @@ class RateLimiter:
         """The number of token buckets in memory."""
         return len(self._buckets)
 
+    def on_sealed(self, _reason: str) -> None:
+        """Drop the buckets, which have the quotas' names and the clients' addresses."""
+        self._buckets.clear()
+
     async def idle(self, txn: Transaction, request: Request) -> bool:
         """Return True if no rate limit can apply to a request: its namespace and all ancestors have none."""
         if (await txn.parsed(_ROOT_RULES, _compiled)).limits:

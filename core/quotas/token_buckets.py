@@ -70,6 +70,11 @@ class Buckets:
         self._kept: OrderedDict[Hashable, _Bucket] = OrderedDict()  # least recently used first
         self._shared: dict[Hashable, _Bucket] = {}
 
+    def clear(self) -> None:
+        """Drop all buckets, so that each is full at its next use."""
+        self._kept.clear()
+        self._shared.clear()
+
     def take(self, limits: Sequence[tuple[Hashable, Limit]], now: float) -> Exhausted | None:
         """Take a token from all given buckets or from none. On rejection, return the bucket with the longest wait.
 

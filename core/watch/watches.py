@@ -196,8 +196,16 @@ class Watches:
                 task.cancel()
             await asyncio.wait(tasks)
 
+    def on_sealed(self, _reason: str) -> None:
+        """End all watches, whose next authorization fails."""
+        self.disturbed()
+
+    def on_state_replaced(self) -> None:
+        """Have all watches read the new state."""
+        self.disturbed()
+
     def disturbed(self) -> None:
-        """Resynchronize and re-authorize all watches, after the node was sealed or its state was replaced."""
+        """Resynchronize and re-authorize all watches."""
         self._state_changes += 1
         self._known_from = None
         self._publisher.interrupt_all()

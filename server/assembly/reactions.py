@@ -1,73 +1,91 @@
-"""What a node's components must do when it is sealed or unsealed, or when its state is replaced."""
+"""Tells a node's components when it is sealed or unsealed, or when its state is replaced.
+
+A component registers by having the method of one of the protocols below. No list names it, so none can omit it.
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack
+from typing import Protocol, runtime_checkable
 
 import structlog
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.cluster.snapshot.copies import reason_for_sealing
-from holdfast.server.assembly.audit import AuditParts
-from holdfast.server.assembly.base import BaseParts
 from holdfast.server.assembly.consensus import ConsensusParts
-from holdfast.server.assembly.health import HealthParts
 from holdfast.server.assembly.host import Host
-from holdfast.server.assembly.leader import LeaderParts
-from holdfast.server.assembly.requests import RequestParts
 
 log = structlog.stdlib.get_logger("holdfast.server.node")
 
 
-@dataclass(frozen=True, kw_only=True)
-class Reactions:
-    """The listeners that span several parts. A new cache of decrypted data is cleared here, or by the core."""
+@runtime_checkable
+class SealListener(Protocol):
+    """A component that holds keys or decrypted data, or whose own components do."""
 
-    base: BaseParts
-    consensus: ConsensusParts
-    audit: AuditParts
-    leader: LeaderParts
-    requests: RequestParts
-    health: HealthParts
-    host: Host
+    def on_sealed(self, reason: str) -> None:
+        """Drop them. Must not block."""
+
+
+@runtime_checkable
+class UnsealListener(Protocol):
+    """A component that rests while the node is sealed."""
+
+    def on_unsealed(self) -> None:
+        """Resume. Must not block."""
+
+
+@runtime_checkable
+class StateListener(Protocol):
+    """A component that remembers something about the stored state."""
+
+    def on_state_replaced(self) -> None:
+        """Forget it, after a restore or an installed snapshot. Must not block."""
+
+
+class Reactions:
+    """Calls the listeners among the fields of a node's parts, in the order in which they were built.
+
+    announce_change: called after the listeners of a change of the seal.
+    """
+
+    def __init__(
+        self, parts: Iterable[object], consensus: ConsensusParts, host: Host, announce_change: Callable[[], None]
+    ) -> None:
+        self._consensus = consensus
+        self._host = host
+        self._announce_change = announce_change
+        components = list(_list_components(parts))
+        self.seal_listeners = [each for each in components if isinstance(each, SealListener)]
+        self.unseal_listeners = [each for each in components if isinstance(each, UnsealListener)]
+        self.state_listeners = [each for each in components if isinstance(each, StateListener)]
 
     def on_seal_change(self, status: SealStatus) -> None:
         """Drop everything that was decrypted, or resume after an unseal."""
         if status.sealed:
             self._on_sealed(status)
         else:
-            self._on_unsealed()
+            for listener in self.unseal_listeners:
+                listener.on_unsealed()
         log.info("seal_state", sealed=status.sealed, initialized=status.initialized, reason=status.last_seal_reason)
-        self.health.node.announce_change()
+        self._announce_change()
 
-    def on_state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
+    def on_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
         """Invalidate cached state after a restore or snapshot install, and seal if the keys were replaced."""
-        self.requests.core.clear_caches()
-        self.base.plugin_host.end_all()
-        self.requests.watches.disturbed()
-        self.requests.notifier.reset()
+        for listener in self.state_listeners:
+            listener.on_state_replaced()
         if keys_replaced:
-            self.consensus.seal.seal(reason_for_sealing(self.consensus.raft.state))
+            self._consensus.seal.seal(reason_for_sealing(self._consensus.raft.state))
 
     def _on_sealed(self, status: SealStatus) -> None:
-        self.base.workers.sealed(status.last_seal_reason)
-        self.requests.core.clear_caches()
-        self.leader.upkeep.clear_caches()
-        self.leader.inconsistencies.clear()
-        self.requests.notifier.clear()
-        self.base.plugin_host.end_all()
-        self.requests.watches.disturbed()
-        if self.base.hsm is not None:
-            self.base.hsm.close()
-        if status.last_seal_reason or status.role is Role.LEADER:  # the node held or just generated keys
-            self.host.overwrite_freed_memory()
-        self.audit.auditing.sealed(status.last_seal_reason)
+        with ExitStack() as steps:  # one that raises must not keep the later ones from dropping their data
+            if status.last_seal_reason or status.role is Role.LEADER:  # the node held or just generated keys
+                steps.callback(self._host.overwrite_freed_memory)
+            for listener in reversed(self.seal_listeners):
+                steps.callback(listener.on_sealed, status.last_seal_reason)
 
-    def _on_unsealed(self) -> None:
-        if self.base.hsm is not None:
-            self.base.hsm.open()
-        self.audit.auditing.unsealed()
-        self.health.node.monitor.restart()
-        self.requests.notifier.resume()
-        self.base.workers.unsealed()
+
+def _list_components(parts: Iterable[object]) -> Iterator[object]:
+    by_id = {id(component): component for part in parts for component in vars(part).values()}
+    return iter(by_id.values())

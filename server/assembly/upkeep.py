@@ -25,6 +25,7 @@ from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.leases.other_clusters import may_have_leases
 from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.removal.job import RemovalJob
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.telemetry.cluster_gauges import UsageCollector
@@ -96,11 +97,26 @@ class Upkeep:
         self._lease_queries = partial(
             replication.source.lease_queries.answer, partial(may_have_leases, consensus, barrier)
         )
+
+        def can_write_shared() -> bool:
+            return not replication.is_secondary() or replication.shared_writes.reachable
+
         self._deferred = DeferredWrites(
             consensus,
             barrier=barrier,
-            can_write=lambda: not replication.is_secondary() or replication.shared_writes.reachable,
+            can_write=can_write_shared,
             report=runtime.on_inconsistent,
+            index=index,
+        )
+        self._removals = RemovalJob(
+            consensus,
+            barrier=barrier,
+            engines=engines,
+            methods=methods,
+            runtime=runtime,
+            cluster_id=cluster_id,
+            is_secondary=replication.is_secondary,
+            can_write_shared=can_write_shared,
             index=index,
         )
         self._index_builder = IndexBuilder(
@@ -144,8 +160,8 @@ class Upkeep:
         await self._periodic.stop()
         await self.leases.stop()
 
-    def clear_caches(self) -> None:
-        """Drop the decrypted mount and namespace tables. Call this when the node is sealed."""
+    def on_sealed(self, _reason: str) -> None:
+        """Drop the decrypted mount and namespace tables."""
         self._index.clear()
 
     def list_jobs(self) -> Sequence[Job]:
@@ -159,6 +175,7 @@ class Upkeep:
             Job("plugin mounts", own(self.binary.turn)),
             Job("deferred writes", own(self._deferred.turn)),
             Job("lease queries", replicating(own(self._lease_queries))),
+            Job("person removals", own(self._removals.turn)),
             Job("usage", own(self._usage.turn)),
             Job("attention indexes", own(self._index_builder.turn)),
             Job("namespaces", self._namespaces),

@@ -117,7 +117,7 @@ class Auditing:
                 raise
             return None
 
-    def unsealed(self) -> None:
+    def on_unsealed(self) -> None:
         """Record in the background that the node was unsealed. This is also the first test of its devices."""
         self._first_entry = self._tasks.spawn(self._event("unsealed", {}))
 
@@ -127,7 +127,7 @@ class Auditing:
             await asyncio.wait([self._first_entry])
         return await self.devices.confirm_outage()
 
-    def sealed(self, reason: str) -> None:
+    def on_sealed(self, reason: str) -> None:
         """Notify the audit devices that the node was sealed."""
         self.devices.sealed(reason)
 

@@ -99,6 +99,10 @@ class NodeHealth:
             *(Job(name, probe.step, rest=probe.rest) for name, probe in self.monitor.probes.items()),
         ]
 
+    def on_unsealed(self) -> None:
+        """Repeat the service checks."""
+        self.monitor.restart()
+
     def announce_change(self) -> None:
         """Tell the clients that the node's health may have changed."""
         self._front_end.refresh_health()

@@ -104,11 +104,11 @@ class Supervisor:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    def unsealed(self) -> None:
+    def on_unsealed(self) -> None:
         """Start the workers."""
         self._unsealed.set()
 
-    def sealed(self, reason: str) -> None:
+    def on_sealed(self, reason: str) -> None:
         """Have every worker drop its keys and exit."""
         self._dismiss_all("seal", reason, within_s=EXIT_S)
 

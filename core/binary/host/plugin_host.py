@@ -161,8 +161,16 @@ class PluginHost:
             if (slot := self._slots.pop(owner, None)) is not None:
                 slot.end()
 
+    def on_sealed(self, _reason: str) -> None:
+        """End all processes, which hold decrypted data."""
+        self.end_all()
+
+    def on_state_replaced(self) -> None:
+        """End all processes, which may have cached the former state."""
+        self.end_all()
+
     def end_all(self) -> None:
-        """End all processes, because the node was sealed or its stored state was replaced."""
+        """End all processes."""
         while self._slots:
             self._slots.popitem()[1].end()
 

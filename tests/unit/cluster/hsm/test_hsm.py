@@ -435,7 +435,7 @@ async def test_hsm_reconnects_after_unplug_and_is_unused_while_sealed(softhsm: S
         hsm.close()
         with pytest.raises(Unavailable, match="sealed"):
             await encrypt()
-        hsm.open()
+        hsm.on_unsealed()
         assert await encrypt() == sealed
 
 
@@ -504,7 +504,7 @@ async def test_rsa_key_encrypts_only_what_the_hsm_can_decrypt(make: Any) -> None
         encrypted = await node.use("encrypt", "RSA-OAEP")
         with pytest.raises(InvalidArgument, match="cannot decrypt RSA-OAEP-256"):
             await node.use("wrap", "RSA-OAEP-256")
-        hsm.open()
+        hsm.on_unsealed()
         assert (await node.use("decrypt", "RSA-OAEP", encrypted["value"]))["value"] == DIGEST
         await node.ask("delete", "transit/versions/k")
         await node.ask("delete", "transit/deleted/k")

@@ -477,7 +477,7 @@ async def test_a_worker_of_another_version_is_killed_before_it_gets_keys(tmp_pat
     async with node_with_workers() as rig, asyncio.timeout(60):
         supervisor = start_supervisor(rig, tmp_path)
         with capture_logs() as logs:
-            supervisor.unsealed()
+            supervisor.on_unsealed()
             try:
                 while not (failures := [entry for entry in logs if entry["event"] == "worker_failed"]):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
