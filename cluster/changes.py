@@ -47,7 +47,7 @@ class Changes:
         self._timer: asyncio.TimerHandle | None = None
 
     def observe(self, read: Callable[[], object]) -> None:
-        """Add a value to the comparison. read: must be cheap, and must not raise."""
+        """Add a value to the comparison. read: must be cheap."""
         self._readers.append(read)
 
     def announce(self, *_details: object) -> None:
@@ -80,7 +80,10 @@ class Changes:
         if not self._sleepers:
             return
         self._set_timer()
-        state = self.read()
+        try:
+            state = self.read()
+        except Exception:  # noqa: BLE001 - each woken loop reads again, and reports the error as its own failure
+            state = None
         for sleeper, seen in list(self._sleepers.items()):
             if seen != state:
                 self._wake(sleeper)

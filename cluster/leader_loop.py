@@ -73,8 +73,8 @@ class LeaderLoop:
     async def _run(self) -> None:
         pause_s = backoff_s = PAUSE_S
         while True:
-            await self._pause(pause_s)
             try:
+                await self._pause(pause_s)
                 pause_s, backoff_s = await self._step(), PAUSE_S
             except (Unavailable, Overloaded, OutcomeUnknown, Conflict):
                 pause_s = PAUSE_S  # sealed, deposed, overloaded or in a race: the next leader or step continues

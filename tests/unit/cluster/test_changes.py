@@ -111,3 +111,27 @@ async def test_continuous_changes_cause_no_more_steps_than_polling() -> None:
     async with running(IdlePause(2)) as rig:
         rig.changes.observe(asyncio.get_running_loop().time)
         assert len(await rig.steps_within(20)) == 10
+
+
+@virtual
+async def test_observer_that_raises_is_reported_and_does_not_end_the_loop() -> None:
+    rig = Rig(IdlePause(2))
+    errors: list[Exception] = []
+    failures: list[str] = []
+
+    def read() -> None:
+        if errors:
+            raise errors[0]
+
+    rig.changes.observe(read)
+    loop = LeaderLoop("work", rig.step, changes=rig.changes, runtime=Runtime(), on_failure=failures.append)
+    loop.start()
+    await asyncio.sleep(10)
+    errors.append(RuntimeError("a bug"))
+    assert await rig.steps_within(10)
+    assert set(failures) == {"work"}
+    errors.clear()
+    await asyncio.sleep(10)
+    rig.change()
+    assert (await rig.steps_within(POLL_S + 2))[:1] == [1]
+    await loop.stop()
