@@ -24,7 +24,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import KeyRequest, wrap
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.common.tasks import SupervisedTasks
-from holdfast.proto.errors import HoldfastError, Overloaded, PermissionDenied
+from holdfast.proto.errors import HoldfastError, OutcomeUnknown, Overloaded, PermissionDenied, Uninitialized
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.redacted import Redacted
 
@@ -49,6 +49,8 @@ CALL_TIMEOUT_S = 10.0
 ROTATION_ATTEMPTS = 4
 """How many times each member is offered a rotated root key. The cluster cannot serve until a quorum has it."""
 RETRY_S = 1.0
+STARTING_S = 6.0
+"""How long a cluster-wide unseal repeats its offer to a member that may still be starting, connecting or electing."""
 ROTATION_WAIT_S = 15.0
 """How long the response to a rotation waits for the handover. It must arrive within a client's default timeout."""
 ASKS_MAX = 10
@@ -150,22 +152,32 @@ class KeySender:
         ]
         if not rotated:
             async with asyncio.TaskGroup() as group:
-                tasks = [group.create_task(self._unseal(name, b"", attempts=1)) for name in others]
+                tasks = [group.create_task(self._unseal_once_started(name)) for name in others]
             return [task.result() for task in tasks]
-        tasks = [
-            self._tasks.spawn(self._unseal(name, CATCH_UP, ROTATION_ATTEMPTS), name="root key handover")
-            for name in others
-        ]
+        tasks = [self._tasks.spawn(self._unseal_after_rotation(name), name="root key handover") for name in others]
         await self._tasks.wait(ROTATION_WAIT_S)
         return [
             task.result() if task.done() else UnsealResult(name, unsealed=False, reason="the node has not responded")
             for name, task in zip(others, tasks, strict=True)
         ]
 
-    async def _unseal(self, node_id: str, offer: bytes, attempts: int) -> UnsealResult:
+    async def _unseal_once_started(self, node_id: str) -> UnsealResult:
+        loop = asyncio.get_running_loop()
+        last_attempt_s = loop.time() + STARTING_S
         while True:
             try:
-                return await self._offer(node_id, offer)
+                return await self._offer(node_id, b"")
+            except HoldfastError as error:
+                is_transient = error.retryable or isinstance(error, Uninitialized | OutcomeUnknown)
+                if not is_transient or loop.time() >= last_attempt_s:
+                    return UnsealResult(node_id, unsealed=False, reason=error.message)
+            await asyncio.sleep(RETRY_S / 2)
+
+    async def _unseal_after_rotation(self, node_id: str) -> UnsealResult:
+        attempts = ROTATION_ATTEMPTS
+        while True:
+            try:
+                return await self._offer(node_id, CATCH_UP)
             except HoldfastError as error:
                 attempts -= 1
                 if not attempts or not error.retryable:

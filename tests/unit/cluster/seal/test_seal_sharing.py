@@ -27,6 +27,8 @@ from holdfast.proto.errors import (
     Overloaded,
     PermissionDenied,
     Sealed,
+    Unavailable,
+    Uninitialized,
 )
 
 NAMES = ("node-1", "node-2", "node-3")
@@ -262,7 +264,25 @@ async def test_cluster_unseal_works_without_key_sharing_enabled() -> None:
         ]
 
 
-async def test_cluster_unseal_reports_each_failed_node() -> None:
+@pytest.mark.parametrize("error", [Unavailable("not delivered"), Uninitialized("no keys yet"), NoLeader("electing")])
+async def test_cluster_unseal_waits_for_a_member_that_is_starting(error: Exception, monkeypatch) -> None:
+    monkeypatch.setattr(key_sender, "RETRY_S", 0)
+    async with three_nodes() as three:
+        first = three.nodes[0]
+        call, errors = first.port.call, [error] * 4
+
+        async def call_while_starting(node_id: str, *arguments, **named) -> bytes:
+            if node_id == "node-2" and errors:
+                raise errors.pop()
+            return await call(node_id, *arguments, **named)
+
+        monkeypatch.setattr(first.port, "call", call_while_starting)
+        assert [result.unsealed for result in await first.giver.unseal_members()] == [True, True]
+        assert not any(node.seal.sealed for node in three.nodes)
+
+
+async def test_cluster_unseal_reports_each_failed_node(monkeypatch) -> None:
+    monkeypatch.setattr(key_sender, "STARTING_S", 0)
     async with three_nodes() as three:
         first, second, third = three.nodes
         first.port.down.add("node-2")
