@@ -272,6 +272,7 @@ def test_token_revocation_ends_session(ui: Ui, api: Api) -> None:
     token = api.create_token("revoked", 'path "secret/*" { capabilities = ["list"] }')
     ui.open("/secrets", token=token)
     expect(ui.page.get_by_role("link", name="secret/")).to_be_visible()
+    ui.page.wait_for_load_state("networkidle")  # otherwise a late request of this page ends the session
     api.write("auth/token/revoke", {"token": token})
     ui.click("secret/")
     ui.expect_text("Your token has expired or was revoked")
