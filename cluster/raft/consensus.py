@@ -108,6 +108,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     history_id: the committed ID of this founding of the cluster, in hexadecimal; empty if there is none yet.
     foreign_peers: the peers that this node rejects because they have another history.
     sync_s, slow_disk: how long a sync of this node's log takes, and whether that counts as slow.
+    is_quorum_far: whether this node leads, and its nearest majority responds to heartbeats slowly.
     """
 
     node_id: str
@@ -134,6 +135,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     sync_s: float = 0.0
     slow_disk: bool = False
     majority_responds: bool = False
+    is_quorum_far: bool = False
 
 
 SCAN_BYTES_MAX = 1024 * 1024

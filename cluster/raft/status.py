@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from holdfast.cluster.raft.consensus import ConsensusStatus, Member, PeerProgress
 from holdfast.cluster.raft.fitness import list_impairments
 from holdfast.cluster.raft.raft import Raft
@@ -36,6 +38,7 @@ def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
         foreign_peers=machine.history_guard.foreign_peers,
         sync_s=machine.disk.sync_s(now_s),
         slow_disk=machine.disk.slow_sync_ms(now_s) > 0,
+        is_quorum_far=machine.leadership is not None and machine.leadership.pipeline_interval_s < math.inf,
         peers=tuple(_peer(machine, member, now_s) for member in machine.log.configurations.current.members),
     )
 

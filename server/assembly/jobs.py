@@ -16,6 +16,7 @@ from holdfast.server.assembly.members import MemberParts
 from holdfast.server.assembly.requests import RequestParts
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.members.addresses import AddressUpdater
+from holdfast.server.members.nearer_leader import NearerLeader
 
 
 def list_jobs(
@@ -44,6 +45,7 @@ def list_jobs(
         *leader.snapshots.list_jobs(),
         Job("feature level", consensus.replication.idle_unless_replicating(consensus.feature_level.step)),
         Job("addresses", AddressUpdater(config, consensus.raft, base.network).step),
+        Job("nearer leader", NearerLeader(consensus.instrumented, base.network, base.runtime).step),
         Job("new clients", unless_secondary(leader.clients.collector.turn, shared=False)),
         Job("client retention", unless_secondary(leader.clients.recorder.turn, shared=False)),
         Job("inconsistencies", leader.inconsistencies.step),
