@@ -26,6 +26,7 @@ from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.drills import IsolatedNetwork
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.fencing import Fence
+from holdfast.cluster.replication.reachability import Reachability
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import (
     REPLICATION_STATE_KEY,
@@ -103,6 +104,10 @@ class Replication:
         )
         self.transitions = Transitions(raft, self.state_tracker, self.receiver, self.reporter, runtime)
         self.revocations = RevocationNotices(raft, network, self.state_tracker, self.receiver, self.site, runtime)
+        self.reachability = Reachability(
+            raft, network, self.state_tracker, self.source, self.receiver, self.site, runtime
+        )
+        self.reporter.list_unreachable = lambda: self.reachability.unreachable
         loops = {
             "replication": self.receiver.step,
             "replication reports": self.reporter.step,
@@ -115,6 +120,7 @@ class Replication:
         ]
         self._loops.append(loop("replication epochs", self.idle_unless_replicating(self._record_progress)))
         self._loops.append(loop("former primaries", self.idle_unless_replicating(self._remind)))
+        self._loops.append(loop("replication addresses", self.idle_unless_replicating(self.reachability.step)))
         self._deletions = DeletionJournal(raft, self.state_tracker)
         self._siblings_reached = 0
         self._loops.append(loop("deletion journal", self._maintain_journal))

@@ -5,7 +5,7 @@ show the status and the primary's leader can enforce fencing.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -75,6 +75,8 @@ class Reporter:
         """Whether the primary had an audit device when it last told this node."""
         self.supported_level = 0
         """The highest feature level that this cluster and its own secondaries support; 0 while that is unknown."""
+        self.list_unreachable: Callable[[], Mapping[str, str]] = dict
+        """Returns `Reachability.unreachable`."""
 
     async def step(self) -> float:
         """Send a report if this node is the leader of a secondary. Return the time until the next step."""
@@ -110,6 +112,7 @@ class Reporter:
                 lease_queries=self._source.lease_queries.outgoing(),
                 supported_level=self.supported_level,
                 audited=self._source.audited,
+                unreachable=dict(self.list_unreachable()),
                 downstream=downstream,
                 downstream_revision=self._track_downstream(bookmark) if downstream else None,
             )

@@ -167,7 +167,7 @@ class Source:
     def _filter_change(self, request: wire.Pull, caller: str, extent: Extent) -> wire.FilterChange | None:
         if request.extent in (None, extent.name):
             return None
-        chosen = self._require_secondary(request.secondary, caller)[1].filter
+        chosen = self.require_secondary(request.secondary, caller)[1].filter
         # The added records may need retained keyrings, which only a full copy brings.
         if request.extent != chosen.base or self._raft.state.revision(retained_keyrings.MARKER_KEY):
             return None
@@ -249,7 +249,7 @@ class Source:
 
     async def _report(self, caller: str, payload: bytes) -> bytes:
         report = wire.decode(payload, wire.Report)
-        replication_state, secondary = self._require_secondary(report.secondary, caller)
+        replication_state, secondary = self.require_secondary(report.secondary, caller)
         now_s = self._runtime.monotonic()
         before = self.heard.get(report.secondary)
         safe_s = float("-inf") if before is None else before.safe_s
@@ -290,7 +290,8 @@ class Source:
         revisions = (0 if heard is None else _reached_revision(heard.report) for heard in reports)
         return min(revisions, default=self._raft.state.last_revision)
 
-    def _require_secondary(self, name: str, caller: str) -> tuple[ReplicationState, Secondary]:
+    def require_secondary(self, name: str, caller: str) -> tuple[ReplicationState, Secondary]:
+        """Return the state and the calling secondary. Raises FailedPrecondition unless it is the one with this ID."""
         replication_state = self._state_tracker.current
         if replication_state is None or not replication_state.feeds:
             raise _no_primary()
@@ -318,7 +319,7 @@ class Source:
 
         Raises FailedPrecondition or Unavailable.
         """
-        replication_state, secondary = self._require_secondary(request.secondary, caller)
+        replication_state, secondary = self.require_secondary(request.secondary, caller)
         check_secondary_level(request.supported_level, self._raft.state.feature_level)
         if replication_state.epoch.id != request.epoch:
             raise FailedPrecondition(

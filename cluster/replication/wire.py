@@ -258,6 +258,8 @@ class Report(msgspec.Struct, frozen=True):
     lease_queries: tuple[LeaseQuery, ...] = ()
     audited: bool | None = None
     """Whether the sending node has an audit device; None if it cannot tell, and up to release 0.5.0."""
+    unreachable: dict[str, str] = {}
+    """The addresses of the secondary's nodes that the primary could not call back, by node ID."""
 
 
 class Reported(msgspec.Struct, frozen=True):

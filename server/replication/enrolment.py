@@ -171,7 +171,7 @@ class Enrolment:
         inherits_devices: first test and enable the primary's audit devices.
         """
         if address.strip():
-            token = msgspec.structs.replace(token, addresses=(_api_address(address),))
+            token = msgspec.structs.replace(token, addresses=(host_and_port(address, "primary_api_addr"),))
         check_may_follow(self._raft.state, mode)
         supported_level = await self._check_members()
         site = self._replication.site()
@@ -258,13 +258,13 @@ def _decode_public_key(public_key: str) -> bytes:
     return key
 
 
-def _api_address(text: str) -> str:
-    """Normalize a URL or address to host:port."""
+def host_and_port(text: str, field: str) -> str:
+    """Normalize a URL or address to host:port. Raises InvalidArgument, which names the parameter `field`."""
     if text.strip().lower().startswith("http://"):
-        raise InvalidArgument(f"primary_api_addr uses http://, but {activation.TLS_REQUIRED}", field="primary_api_addr")
+        raise InvalidArgument(f"{field} uses http://, but {activation.TLS_REQUIRED}", field=field)
     bare = text.strip().removeprefix("https://").rstrip("/")
     try:
         parse_address(bare)
     except ValueError as error:
-        raise InvalidArgument(f"primary_api_addr: {error}", field="primary_api_addr") from None
+        raise InvalidArgument(f"{field}: {error}", field=field) from None
     return bare

@@ -129,6 +129,7 @@ class Promoter:
                 " node would exit on reading a damaged record: promote another secondary, or add force"
             )
         warnings = [DRILL_WARNING] if drill else self._fencing_warnings()
+        warnings += self._replication.reachability.list_warnings()
         replication_state = await self._replication.transitions.promote(mode, force=force, drill=drill)
         if replication_state.epoch.promotion is not None and replication_state.epoch.promotion.gaps:
             gaps = await find_gaps(self._raft, self._barrier())
@@ -141,10 +142,13 @@ class Promoter:
         transitions = self._replication.transitions
         transitions.promotion_wait_s(mode)  # fail before the long check if the role or mode is wrong
         result = await self._readiness.check()
+        if not self._replication.receiver.progress.trouble:  # otherwise a failover would wait for a lost primary
+            await self._replication.reachability.check()
         problems = self._readiness.problems()
         warnings, missing = self._fencing_warnings(), list[str]()
         if self._replication.revocations.is_revoked:
             warnings = [DRILL_WARNING]
+        warnings += self._replication.reachability.list_warnings()
         if mode is Mode.PERFORMANCE:
             warnings.append(_TOKENS_STAY)
         if not problems and transitions.may_have_gaps(mode):

@@ -21,12 +21,14 @@ from holdfast.core.plugin import (
     Boolean,
     Duration,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
     StorageView,
     Text,
+    Texts,
 )
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
@@ -37,7 +39,7 @@ from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.drill_promotion import DrillPromotion
-from holdfast.server.replication.enrolment import Enrolment
+from holdfast.server.replication.enrolment import Enrolment, host_and_port
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.following import Follower
 from holdfast.server.replication.gaps import find_gaps
@@ -78,6 +80,11 @@ _UPDATE = _PRIMARY | {
         default=None,
         secret=True,
         bytes_max=32_768,
+    ),
+    "update_primary_addrs": Texts(
+        "New cluster addresses of the same primary, instead of a token. Replication continues without a copy.",
+        count_max=16,
+        if_empty=IfEmpty.NOTHING,
     ),
     "confirm": Text(
         "This cluster's name, to confirm that its secrets will be replaced. Required if the new primary is unrelated.",
@@ -475,6 +482,8 @@ class ReplicationPaths:
             skip_safety_copy=ctx.data["skip_safety_copy"],
             inherits_devices=inherits_devices,
         )
+        await self._replication.reachability.check()
+        warnings += tuple(self._replication.reachability.list_warnings())
         return msgspec.structs.replace(self._changed("following", replication_state, mode), warnings=warnings)
 
     async def _public_key(self, ctx: ActionContext) -> Response:
@@ -537,6 +546,11 @@ class ReplicationPaths:
         mode = await self._check_operation(ctx)
         if not self._replication.state_tracker.secondary:
             raise FailedPrecondition("this cluster is not a secondary: use secondary/enable")
+        if addresses := ctx.data["update_primary_addrs"]:
+            if (ctx.data["token"] or "").strip():
+                raise InvalidArgument("send either token or update_primary_addrs", field="update_primary_addrs")
+            parsed = [host_and_port(address, "update_primary_addrs") for address in addresses]
+            return self._changed("primary_moved", await self._replication.reachability.move_primary(mode, parsed), mode)
         if ctx.data["token"] is None:
             raise InvalidArgument(
                 "token is missing: send a secondary token, or an empty string to detach from the primary", field="token"

@@ -210,7 +210,7 @@ MUTANTS = (
         "a secondary that gets less than everything asks as one that gets all",
         Edit(
             source("source"),
-            "Source._require_secondary",
+            "Source.require_secondary",
             "proven and (not any((authority in fingerprints(site.authority) for site in sites)))",
             "False and (not any((authority in fingerprints(site.authority) for site in sites)))",
         ),

@@ -20,6 +20,7 @@ from holdfast.client.cli.operator.safety_copy import skip_option
 from holdfast.client.cli.operator.unsent import unsent
 from holdfast.client.cli.output.formats import pairs, table
 from holdfast.client.cli.output.progress import ProgressLine
+from holdfast.client.local_errors import LocalError
 from holdfast.client.replication import change, finish_copy, finish_promotion
 from holdfast.proto.errors import FailedPrecondition
 
@@ -299,6 +300,11 @@ def demote(app: App, performance: bool, dr_operation_token: str, yes: bool) -> N
 @click.argument("secondary_token", metavar="[TOKEN]", required=False)
 @_performance
 @required_operation_token
+@click.option(
+    "--primary-cluster-address",
+    metavar="HOST:PORT",
+    help="New cluster address of the same primary, instead of TOKEN. Replication continues without a copy.",
+)
 @_confirm
 @skip_option
 @_no_wait
@@ -307,13 +313,14 @@ def update_primary(
     app: App,
     secondary_token: str | None,
     *,
+    primary_cluster_address: str | None,
     performance: bool,
     dr_operation_token: str,
     confirm: str,
     skip_safety_copy: bool,
     no_wait: bool,
 ) -> None:
-    """Point this secondary at a different primary.
+    """Point this secondary at a different primary, or at its primary's new address.
 
     TOKEN is the new primary's activation token. Changes that the new primary lacks are retained as unsent changes. An
     unrelated primary replaces all of this cluster's data, which needs -confirm. An empty TOKEN only detaches this
@@ -323,6 +330,12 @@ def update_primary(
     Example:
       holdfast operator replication update-primary -dr-operation-token=hfo.… - < token.txt
     """
+    if primary_cluster_address is not None:
+        if secondary_token is not None or not primary_cluster_address.strip():
+            raise LocalError("give either TOKEN, or an address in -primary-cluster-address.", field="TOKEN")
+        moved = {"update_primary_addrs": [primary_cluster_address], **_operation(dr_operation_token, performance)}
+        _change(app, "secondary/update-primary", moved, performance=performance)
+        return
     piped = (secondary_token, dr_operation_token).count("-")
     parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | _given(
         confirm=confirm, skip_safety_copy=skip_safety_copy
@@ -430,6 +443,16 @@ def _format_statuses(both: Mapping[str, Any]) -> str:
     return "\n\n".join(f"For {kind}:\n{_format_status(state)}" for kind, state in used.items())
 
 
+def _describe_unreachable(state: Mapping[str, Any]) -> str:
+    """List the secondaries' nodes that the primary could not call back, from the status of either side."""
+    secondaries = {f"{one['node_id']}'s ": one for one in state.get("secondaries", ())} or {"": state}
+    return ", ".join(
+        f"{owner}{node_id} at {address}"
+        for owner, secondary in secondaries.items()
+        for node_id, address in secondary.get("unreachable_nodes", {}).items()
+    )
+
+
 def _format_status(state: Mapping[str, Any]) -> str:
     mode = state.get("mode", "disabled")
     if mode == "disabled":
@@ -445,6 +468,8 @@ def _format_status(state: Mapping[str, Any]) -> str:
         facts["Trusted CAs"] = "; ".join(f"{one['cluster_name']}: {', '.join(one['cas'])}" for one in trusted)
     if state.get("has_unsent"):
         facts["Unsent Changes"] = "retained: see `holdfast operator replication unsent list`"
+    if unreachable := _describe_unreachable(state):
+        facts["Primary Cannot Reach"] = f"{unreachable}: correct the secondary's `cluster.advertise`, or the firewall"
     if mode == "secondary":
         return pairs(facts | _secondary(state))
     if state.get("fenced"):

@@ -46,6 +46,8 @@ class Network:
         delivered = await self._transmit(caller.name, target, name)
         if not delivered or cluster.node is None or caller.authority not in cluster.node.endpoint.trusted:
             raise Unavailable(f"{target} is unreachable")
+        if name not in cluster.node.endpoint.handlers:
+            raise Unimplemented(f"the release of {target} lacks the call {name}")
         return await self._serve(caller.name, cluster, cluster.node.endpoint.handlers[name], name, payload)
 
     async def call_member(self, caller: str, target: str, name: str, payload: bytes) -> bytes:

@@ -13,6 +13,11 @@ interface Lag {
   lag_ms: number | null;
 }
 
+/** The addresses of a secondary's nodes that its primary could not call back, by node ID. */
+interface Reachability {
+  unreachable_nodes?: Record<string, string>;
+}
+
 interface Enabled {
   epoch: { number: number };
   stop_writes_after_seconds: number;
@@ -23,16 +28,17 @@ interface PrimaryStatus extends Enabled {
   mode: "primary";
   fenced: boolean;
   invited: string[];
-  secondaries: (Lag & {
-    node_id: string;
-    cluster_name: string;
-    connection_status: string;
-    state: string;
-    last_heartbeat: string | null;
-  })[];
+  secondaries: (Lag &
+    Reachability & {
+      node_id: string;
+      cluster_name: string;
+      connection_status: string;
+      state: string;
+      last_heartbeat: string | null;
+    })[];
 }
 
-interface SecondaryStatus extends Enabled, Lag {
+interface SecondaryStatus extends Enabled, Lag, Reachability {
   mode: "secondary";
   activity: string;
   trouble: string;
@@ -44,6 +50,17 @@ interface SecondaryStatus extends Enabled, Lag {
 }
 
 type Status = { mode: "disabled" } | PrimaryStatus | SecondaryStatus;
+
+function Unreachable({ secondaries }: { secondaries: Reachability[] }) {
+  const nodes = secondaries.flatMap(({ unreachable_nodes = {} }) => Object.entries(unreachable_nodes));
+  if (!nodes.length) return null;
+  return (
+    <Alert tone="warning">
+      The primary cannot reach {nodes.map(([id, address]) => `${id} at ${address}`).join(", ")}, and could not follow it
+      after a failover. Correct the secondary's cluster address, or the firewall.
+    </Alert>
+  );
+}
 
 const MODES = [
   [
@@ -85,6 +102,7 @@ export function Replication() {
                         sys/replication/dr/unsent.
                       </Alert>
                     )}
+                    <Unreachable secondaries={status.mode === "primary" ? status.secondaries : [status]} />
                     {status.mode === "primary" ? (
                       <Primary mode={mode} status={status} />
                     ) : (
