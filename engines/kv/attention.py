@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
-from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.records import find
 from holdfast.engines.kv.capacity import is_near_limit
 from holdfast.engines.kv.deadlines import DEADLINES, has_deadline
@@ -65,6 +64,7 @@ async def index_repaired(open_view: Callable[[str], StorageView], storage_path: 
 
 
 def secret_subject(path: str) -> Subject:
+    """Return a secret as the subject of an item."""
     return Subject.listed(Kind.SECRET, f"metadata/{path}")
 
 
@@ -72,14 +72,3 @@ def _due(rotation: Rotation) -> datetime | None:
     """Return when the rotation or its next step is due. A missed window remains due."""
     times = [time for time in (rotation.next(now=0), rotation.due) if time]
     return datetime.fromtimestamp(min(times), UTC) if times else None
-
-
-ROTATED_SECRETS = RotatedRecords(
-    path=f"{FOLDER}/",
-    record_type=Rotation,
-    subject=lambda _secret_id, rotation: secret_subject(rotation.path),
-    password=lambda rotation: str(rotation.rotated or ""),
-    pending=lambda rotation: rotation.version_id,
-    rotated_at=lambda rotation: rotation.rotated,
-)
-"""Lets a restore report the secrets that a rotator has changed since the snapshot."""

@@ -27,7 +27,7 @@ from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
-from holdfast.engines.kv.attention import ROTATED_SECRETS, SECRETS_CHECK, inspect_rotation
+from holdfast.engines.kv.attention import SECRETS_CHECK, inspect_rotation
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.batch_reads import read_batch
@@ -91,6 +91,8 @@ from holdfast.engines.kv.resource_policy import Denials, check_policy, find_deni
 from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS, diagnose_policies
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.restore.erasures import record_erasure
+from holdfast.engines.kv.rotation.after_restore import declare_rotated_secrets
+from holdfast.engines.kv.rotation.creations import ROTATIONS
 from holdfast.engines.kv.rotation.databases import Databases
 from holdfast.engines.kv.rotation.paths import ROTATION_PATHS
 from holdfast.engines.kv.rotation.random_password import RULES, random_password
@@ -119,9 +121,9 @@ class KvEngine:
     """
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
-    external_state = ExternalState(rotated=(ROTATED_SECRETS,))
     inventory = INVENTORY
     merge_rules = MERGE_RULES
+    creations = ROTATIONS
     attention = (
         RecordCheck("rotation/", inspect_rotation),
         dataclasses.replace(SECRETS_CHECK, applies=lambda options: _version_of(options) != PLAIN),
@@ -131,6 +133,7 @@ class KvEngine:
 
     def __init__(self, databases: Databases | None = None, build_arn: BuildArn | None = None) -> None:
         self._services = Services(databases, build_arn)
+        self.external_state = ExternalState(rotated=(declare_rotated_secrets(databases),))
 
     @property
     def type(self) -> str:
