@@ -32,9 +32,11 @@ class Sites:
     def __init__(self, folder: Path, london: Running, paris: Running) -> None:
         self.folder, self.london, self.paris = folder, london, paris
         london.token = log_in(london)
-        paris.token = log_in(paris)
-        self.run("london operator replication enable-primary")
-        self.run("london operator replication secondary-token paris | paris operator replication enable-secondary -")
+        with as_root("operations/replication", paris.token):
+            self.run(
+                "london operator replication enable-primary\n"
+                "london operator replication secondary-token paris | paris operator replication enable-secondary -"
+            )
         paris.token = london.token
 
     def run(self, lines: str) -> str:

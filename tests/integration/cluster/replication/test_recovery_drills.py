@@ -10,11 +10,13 @@ import sys
 import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from support.manual.administrator import log_in
+from support.manual.logins import as_root
 from support.processes.running import Running, configured, eventually, running_cluster
 from support.released import install
 from support.servers.postgres import postgres
@@ -39,7 +41,8 @@ class Terminal:
         self.folder = folder
         for name, running in clusters.items():
             address, ca_file = running.cluster.nodes[0].api_address, running.cluster.ca_file
-            settings = {"ADDR": address, "CACERT": ca_file, "TOKEN": log_in(running)}
+            token = log_in(running) if name == "london" else running.token  # the others are new clusters
+            settings = {"ADDR": address, "CACERT": ca_file, "TOKEN": token}
             (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
             (folder / f"{name}-keys.txt").write_text("\n".join(running.shares) + "\n")
 
@@ -119,7 +122,8 @@ def test_restore_drill_does_not_affect_production_until_ended(tmp_path: Path, re
         write(london, "sys/audit/siem", type="socket", options={"address": address, "socket_type": "udp"})
         terminal = Terminal(tmp_path, london=london, oslo=oslo)
 
-        shown = terminal.run(block("restore"))
+        with as_root("operations/drills", oslo.token):
+            shown = terminal.run(block("restore"))
         assert "from production" in shown
         assert "may still be running" not in shown
         eventually(lambda: list(target.glob("*.hfsnap")), "production has saved a snapshot")
@@ -163,8 +167,8 @@ def test_restore_drill_does_not_affect_production_until_ended(tmp_path: Path, re
 def test_a_failover_drill_and_the_return_to_service(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as paris:
         write(london, "secret/data/myapp/db", data={"password": "from production"})
-        terminal = Terminal(tmp_path, london=london, paris=paris)
         follow(paris, london)
+        terminal = Terminal(tmp_path, london=london, paris=replace(paris, token=""))
 
         assert "from production" in terminal.run(block("failover"))
         assert read(paris, "sys/drill") == {"drill": True, "origin": "dr-promotion"}
@@ -178,7 +182,7 @@ def test_a_failover_drill_and_the_return_to_service(tmp_path: Path) -> None:
 
 @pytest.mark.exhaustive
 def test_a_restore_warns_without_drill_and_begins_one_over_http(tmp_path: Path) -> None:
-    with running_cluster(1) as london, running_cluster(1) as oslo:
+    with running_cluster(1) as london, running_cluster(1) as oslo, as_root("operations/drills", oslo.token):
         shown = Terminal(tmp_path, london=london, oslo=oslo).run(
             "london operator raft snapshot save a.hfsnap; oslo operator raft snapshot restore -yes -force a.hfsnap"
         )

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.manual.administrator import log_in
+from support.manual.logins import as_root
 from support.processes.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import errors
@@ -42,7 +43,7 @@ def paste(both: tuple[Running, Running], tmp_path_factory: pytest.TempPathFactor
         settings = {
             "ADDR": running.cluster.nodes[0].api_address,
             "CACERT": running.cluster.ca_file,
-            "TOKEN": log_in(running),
+            "TOKEN": log_in(running) if name == "london" else running.token,  # paris is a new cluster
         }
         (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
     (folder / "paris-keys.txt").write_text("\n".join(both[1].shares) + "\n")
@@ -159,7 +160,8 @@ def test_documented_failover_promotes_secondary_and_old_primary_rejoins(
     )  # as mail and terminals do
     with london.client() as client:
         client.kv.put("myapp/db", {"password": "1"})
-        assert "secondary" in paste(begin)
+        with as_root("operations/replication", paris.token):
+            assert "secondary" in paste(f"{begin}grep _TOKEN= london.env >> paris.env")
         eventually(lambda: status(paris)["whole"], "paris has a copy")
         client.kv.put("myapp/db", {"password": "2"})
         eventually(lambda: status(london)["secondaries"][0]["lag_entries"] == 0, "paris has everything")
@@ -182,7 +184,6 @@ def test_old_primary_retains_unsent_writes_for_review(
 ) -> None:
     london, paris = both
     assert status(paris)["mode"] == "primary", "the test before has left it so"
-    paste("grep _TOKEN= london.env >> paris.env")  # its own ended when it became a secondary
     london.cluster.nodes[0].kill()
     with paris.cluster.client(token=london.token) as client:
         client.kv.put("myapp/db", {"password": "only in paris"})

@@ -10,6 +10,7 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from support.manual.administrator import expire_login, log_in
+from support.manual.logins import as_root
 from support.manual.runbooks import Terminal, block
 from support.processes.running import Running, configured, eventually, running_cluster
 
@@ -27,7 +28,7 @@ class Region:
         self.node = running.cluster.nodes[0]
         self.endpoint = f"https://{self.node.api_address}"
         self.aws: Any = None
-        terminal.add(cluster_name, running, self.node, log_in(running))
+        terminal.add(cluster_name, running, self.node, running.token)
         self._variables = terminal.folder / f"{cluster_name}.env"
         with self._variables.open("a") as file:
             file.write(f"export AWS_ENDPOINT_URL_SECRETS_MANAGER={self.endpoint}\n")
@@ -93,7 +94,8 @@ def test_secret_with_key_rotation_and_replica_fails_over_and_back(tmp_path: Path
         london = Region(terminal, "london", "eu-west-2", first)
         paris = Region(terminal, "paris", "eu-west-3", second)
         token = london.log_in()
-        run("setup")
+        with as_root("operations/aws-regions", second.token):
+            run("setup")
         expire_login(first, token)
         for region in (london, paris):
             eventually(region.log_in, "the administrator logs in")
