@@ -112,6 +112,7 @@ async def test_a_promoted_performance_secondary_keeps_its_own_secondary_and_so_d
         assert await milan.value("x") == b"2"
         london.world.cut = set()
         await until(lambda: has(london, secret_key("x"), b"2"), "London follows Rome")
+        await until(lambda: all(part.state_tracker.whole for part in london.parts.values()), "London's copy has ended")
         assert isinstance(await write_there(london, Batch(puts=(Put(secret_key("x"), b"3"),))), Applied)
         await wait_in_sync(milan, rome)
         assert await milan.value("x") == b"3"

@@ -156,7 +156,7 @@ async def test_rolled_back_write_applies_on_retry() -> None:
         with pytest.MonkeyPatch.context() as patched:
             patched.setattr(receiving, "PULL_BYTES", 1)  # an entry at a time
             a.world.cut = set()
-            for number in range(1000):
+            for number in range(5000):
                 if undone:
                     break
                 await a.write("x", f"{number}".encode(), request=f"request {number}".encode())
