@@ -8,6 +8,7 @@ import socket
 from collections.abc import Callable
 
 from holdfast.cluster.peer.backoff import Backoff
+from holdfast.cluster.peer.greeter import EMPTY_GREETER, Greeter
 from holdfast.cluster.peer.links import OnSession
 from holdfast.cluster.peer.session import Judge, Session, SessionOwner
 from holdfast.cluster.peer.settings import PeerLimits
@@ -49,15 +50,18 @@ class Dialer:
         limits: PeerLimits,
         counters: Counters,
         sessions: set[Session],
+        greeter: Greeter = EMPTY_GREETER,
     ) -> None:
         """Create a dialer.
 
         contexts: returns the TLS contexts; called on each dial, so that reloaded certificates take effect.
         judge: accepts or rejects a peer by its lineage (its history of recoveries from quorum loss).
         sessions: the set of all connected sessions.
+        greeter: supplies and receives the greetings of Raft sessions.
         """
         self._contexts = contexts
         self._judge = judge
+        self._greeter = greeter
         self._sessions = sessions
         self._limits = limits
         self._counters = counters
@@ -71,6 +75,7 @@ class Dialer:
             sessions=self._sessions,
             expect=(peer, kind),
             judge=self._judge,
+            greeter=self._greeter,
         )
         try:
             host, port = split_address(address)

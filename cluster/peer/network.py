@@ -20,6 +20,7 @@ from holdfast.cluster.peer.call_server import CallServer
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.dialer import Dialer, RaftLink, split_address
 from holdfast.cluster.peer.frames import RAFT_FRAME_BYTES_MAX, FrameTooLarge
+from holdfast.cluster.peer.greeter import EMPTY_GREETER, Greeter
 from holdfast.cluster.peer.history_check import ANY_HISTORY, HistoryCheck
 from holdfast.cluster.peer.incoming import Incoming, RaftInbox
 from holdfast.cluster.peer.links import OnMessage, OnSession
@@ -58,6 +59,7 @@ class PeerNetwork:
     allow: returns whether a node that is not a peer may open an incoming session of a kind.
     lineage: returns this node's history of recoveries from quorum loss, which is sent to every peer that connects.
     judge: returns whether this node may talk to a peer with a given lineage.
+    greeter: supplies and receives the greetings of Raft sessions.
     history: rejects the calls and responses of members that have another history ID.
     jitter: returns numbers in [0, 1) for the backoff; system randomness by default.
 
@@ -74,6 +76,7 @@ class PeerNetwork:
         allow: Callable[[str, Kind], bool] = _deny_all,
         lineage: Callable[[], bytes] = bytes,
         judge: Judge = accept_any_lineage,
+        greeter: Greeter = EMPTY_GREETER,
         history: HistoryCheck = ANY_HISTORY,
         limits: PeerLimits | None = None,
         jitter: Callable[[], float] | None = None,
@@ -85,6 +88,7 @@ class PeerNetwork:
         self._node_id = node_id
         self._tls = tls
         self._allow = allow
+        self._greeter = greeter
         self._history = history
         self._limits = limits or PeerLimits()
         self._jitter = jitter or secrets.SystemRandom().random
@@ -118,6 +122,7 @@ class PeerNetwork:
         self._dialer = Dialer(
             contexts=self._current_contexts,
             judge=judge,
+            greeter=greeter,
             limits=self._limits,
             counters=self._counters,
             sessions=self._sessions,
@@ -362,6 +367,7 @@ class PeerNetwork:
             limits=self._limits,
             counters=self._counters,
             sessions=self._sessions,
+            greeter=self._greeter,
             sequence=sequence,
         )
 

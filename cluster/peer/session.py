@@ -3,6 +3,9 @@
 A session opens in three steps: TLS authenticates both ends, each end checks the other's common name, and the accepting
 end sends an opening frame. The dialling end treats the session as open only then, because a TLS 1.3 client finishes its
 handshake before the server has checked its certificate. An ended session delivers nothing more.
+
+In a Raft session, each end sends a greeting before anything else, unless the other is of a release without them. The
+accepting end reads the greeting before it admits or rejects the peer.
 """
 
 from __future__ import annotations
@@ -16,9 +19,10 @@ from collections.abc import Callable
 from typing import Any, Protocol, cast
 
 from holdfast.cluster.peer.frames import FrameDecoder, FrameTooLarge, encode, encode_header
+from holdfast.cluster.peer.greeter import EMPTY_GREETER, Greeter
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
-from holdfast.cluster.peer.tls import Kind, describe, identity, of_other_cluster, trust_anchor
+from holdfast.cluster.peer.tls import Kind, describe, has_greetings, identity, of_other_cluster, trust_anchor
 
 
 class Outbox:
@@ -120,7 +124,10 @@ class SessionOwner(Protocol):
         ...
 
     def session_closed(self, session: Session) -> None:
-        """Handle the end of a session, for the reason in `session.cause`. Called once after each `session_made`."""
+        """Handle the end of a session, for the reason in `session.cause`.
+
+        Called once after each `session_made`, and for an accepted session that ends before its greeting.
+        """
         ...
 
 
@@ -130,6 +137,7 @@ class Session(asyncio.Protocol):
     sessions: the set that contains this session while it is connected.
     expect: the required peer and kind of a dialled session; None for an accepted one.
     judge: accepts or rejects a dialled peer by its lineage (its history of recoveries from quorum loss).
+    greeter: supplies and receives the greetings of a Raft session.
     sequence: the order in which connections were accepted.
     """
 
@@ -142,10 +150,14 @@ class Session(asyncio.Protocol):
         sessions: set[Session],
         expect: tuple[str, Kind] | None = None,
         judge: Judge = accept_any_lineage,
+        greeter: Greeter = EMPTY_GREETER,
         sequence: int = 0,
     ) -> None:
         self._owner = owner
         self._judge = judge
+        self._greeter = greeter
+        self._greeting_timer: asyncio.TimerHandle | None = None
+        """Set while the peer's greeting is awaited."""
         self._limits = limits
         self._counters = counters
         self._sessions = sessions
@@ -272,7 +284,26 @@ class Session(asyncio.Protocol):
             return
         self._decoder = FrameDecoder(limit=self.kind.frame_bytes_max)
         self.established = True
-        self._owner.session_made(self)
+        if has_greetings(self._transport):
+            self._greet()
+        if self._expect is not None or self._greeting_timer is None:
+            self._owner.session_made(self)
+
+    def _greet(self) -> None:
+        self._greeting_timer = self._loop.call_later(self._limits.handshake_timeout_s, self.abort, "no_greeting")
+        self.send(self._greeter.own())
+        self._flush()  # a rejection bypasses the queue
+
+    def _receive_greeting(self, payload: bytes) -> None:
+        self._stop_awaiting_greeting()
+        self._greeter.receive(self.peer, payload)
+        if self._expect is None and not self.ended:
+            self._owner.session_made(self)
+
+    def _stop_awaiting_greeting(self) -> None:
+        if self._greeting_timer is not None:
+            self._greeting_timer.cancel()
+            self._greeting_timer = None
 
     def data_received(self, data: bytes) -> None:
         """Decode and deliver the complete frames in the received bytes."""
@@ -290,7 +321,9 @@ class Session(asyncio.Protocol):
     def _deliver(self, payload: bytes) -> None:
         if self.ended:
             return
-        if self._expect is not None and not self.opened.done():
+        if self._greeting_timer is not None:
+            self._receive_greeting(payload)
+        elif self._expect is not None and not self.opened.done():
             self._open(payload)
         else:
             self._owner.session_frame(self, payload)
@@ -323,6 +356,7 @@ class Session(asyncio.Protocol):
         if self.closed.is_set():  # by `abandon`
             return
         self._end(*describe(exc))
+        self._stop_awaiting_greeting()
         self._outbox.clear()
         self._transport = None
         self._sessions.discard(self)

@@ -50,6 +50,17 @@ def accept(journal: Journal, commit: int, message: Append) -> AppendResult:
     return AppendResult(accepted=True, index=max(message.prev_index + len(message.entries), journal.base.index))
 
 
+def compare_until(journal: Journal, message: Append, until: int) -> tuple[int, bool]:
+    """Return the highest index up to `until` that an AppendEntries covers, and whether the log is the same up to there.
+
+    The message must not begin after `until`. A compacted entry counts as the same, since any later digest covers it.
+    """
+    count = min(len(message.entries), until - message.prev_index)
+    digest = message.entries[count - 1].digest if count else message.prev_digest
+    mine = journal.at(message.prev_index + count)
+    return message.prev_index + count, mine is None or mine.digest == digest
+
+
 def reaches(journal: Journal, at: Position) -> bool:
     """Return whether the local log contains a snapshot's last entry. Raise Diverged if only the digests differ."""
     mine = journal.at(at.index)

@@ -7,6 +7,7 @@ module could run in a separate process and its Raft library could be replaced.
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, Protocol
 
@@ -25,6 +26,18 @@ class Role(enum.Enum):
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
     LEADER = "leader"
+
+
+class Outdated(enum.Enum):
+    """Whether a member has shown this node a newer membership, and what follows from it. The values are stored."""
+
+    NO = "no"
+    CATCHING_UP = "catching_up"
+    UNVERIFIED = "unverified"
+    """The node was the sole voter, so it may have committed entries of its own. A leader's log will tell."""
+    HAS_OWN_WRITES = "has_own_writes"
+    UNVERIFIABLE = "unverifiable"
+    """The leader has compacted the entries that would tell."""
 
 
 class Applied(msgspec.Struct, frozen=True):
@@ -88,6 +101,12 @@ class Contact(NamedTuple):
     """Whether a majority of the voters has answered a challenge that was sent after the latest `confirm_contact`."""
     is_current: bool
     """Whether this node has applied a commit index that a leader confirmed after that call."""
+    has_met_members: bool = True
+    """Whether every member has answered since that call, or has had the time to show that it was recovered."""
+    has_peers: bool = False
+    """Whether there are other members, voting or not."""
+    recovery_age_s: float = math.inf
+    """At least how long ago the cluster was recovered from quorum loss without this node, if it knows of that."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -107,6 +126,10 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     state_differing: the members whose state differed from this leader's.
     history_id: the committed ID of this founding of the cluster, in hexadecimal; empty if there is none yet.
     foreign_peers: the peers that this node rejects because they have another history.
+    outdated, outdated_by: whether this node is outdated, and the peer that has shown it a newer membership.
+    outdated_peers: the members that this node ignores because their log lacks its committed membership.
+    recovered_apart: the peers that a recovery from quorum loss has separated from this node.
+    is_abandoned: see `Consensus.set_abandoned`.
     sync_s, slow_disk: how long a sync of this node's log takes, and whether that counts as slow.
     is_quorum_far: whether this node leads, and its nearest majority responds to heartbeats slowly.
     """
@@ -132,6 +155,11 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     state_differing: tuple[str, ...] = ()
     history_id: str = ""
     foreign_peers: tuple[str, ...] = ()
+    outdated: Outdated = Outdated.NO
+    outdated_by: str = ""
+    outdated_peers: tuple[str, ...] = ()
+    recovered_apart: tuple[str, ...] = ()
+    is_abandoned: bool = False
     sync_s: float = 0.0
     slow_disk: bool = False
     majority_responds: bool = False
@@ -161,7 +189,7 @@ TransitionListener = Callable[[Sequence[Transition]], None]
 """Called after the `Listener`s with each write of an apply, in commit order. Must not block."""
 
 RoleListener = Callable[["ConsensusStatus"], None]
-"""Called when role, leader or readiness changed. Must not block."""
+"""Called when role, leader, readiness or `outdated` changed. Must not block."""
 
 
 class Consensus(Protocol):
@@ -214,6 +242,16 @@ class Consensus(Protocol):
 
     def confirm_contact(self) -> None:
         """Ask the members for new proofs of contact, until they arrive or this node is sealed. See `Contact`."""
+        ...
+
+    def is_outdated(self) -> bool:
+        """Return whether this node knows of a newer membership, and so must serve nothing. As cheap as `leader_id`."""
+        ...
+
+    def set_abandoned(self, *, is_abandoned: bool) -> None:
+        """Record that the cluster was recovered without this node while it stood still, or that an operator has decided
+        to keep it. The status reports this, also after a restart. Consensus itself is unaffected.
+        """
         ...
 
     def is_member(self) -> bool:

@@ -93,6 +93,11 @@ def follows(previous: Entry | Position, entry: Entry) -> bool:
     )
 
 
+def is_empty_noop(entry: Entry) -> bool:
+    """Return whether an entry only begins a term, and so changes nothing."""
+    return entry.kind is Kind.NOOP and not entry.payload
+
+
 def position(entry: Entry | Position) -> Position:
     """Return the position of an entry."""
     return Position(entry.index, entry.term, entry.cluster_time_ms, entry.digest)

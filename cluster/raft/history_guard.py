@@ -21,9 +21,7 @@ from holdfast.cluster.raft.messages import (
     SnapshotProgress,
     VoteReply,
 )
-
-REPORTED_S = 15.0
-"""How long a peer is reported as foreign after its last rejected message."""
+from holdfast.cluster.raft.recent_peers import RecentPeers
 
 _FROM_LEADER = (Append, SnapshotOffer, SnapshotChunk)
 _FROM_FOLLOWER = (AppendReply, PreVoteReply, VoteReply, ReadIndex, SnapshotProgress)
@@ -52,17 +50,15 @@ class HistoryGuard:
     ) -> None:
         self._journal = journal
         self._commit = commit
-        self._clock = clock
         self._on_reset = on_reset
-        self._rejected_s: dict[str, float] = {}
+        self._rejected = RecentPeers(clock)
         self._missed = NO_HISTORY
         """The leader's ID, if this node of an upgraded cluster missed its assignment."""
 
     @property
     def foreign_peers(self) -> tuple[str, ...]:
         """The peers that were recently rejected because they have another history."""
-        oldest_s = self._clock() - REPORTED_S
-        return tuple(sorted(node_id for node_id, at_s in self._rejected_s.items() if at_s > oldest_s))
+        return self._rejected.names
 
     def is_foreign(self, peer: History, *, peer_has_data: bool) -> bool:
         """Return whether this node and a peer are known to hold the data of different clusters."""
@@ -88,7 +84,7 @@ class HistoryGuard:
         """Return the Raft message to handle, or None to drop it. May bind this node to the sender's history."""
         own = self._journal.history
         if own.id == peer.id and (own.id or not self.is_blank):
-            self._rejected_s.pop(node_id, None)
+            self._rejected.discard(node_id)
             if peer.committed and not own.committed:
                 self._journal.bind_history(peer)
             return message
@@ -135,7 +131,7 @@ class HistoryGuard:
         return message
 
     def _report(self, node_id: str, peer: History) -> None:
-        if node_id not in self.foreign_peers:
+        if self._rejected.add(node_id):
             _log.error(
                 "peer_history_differs",
                 peer=node_id,
@@ -143,7 +139,6 @@ class HistoryGuard:
                 peer_history_id=peer.id.hex(),
                 advice=describe_foreign_peers([node_id]),
             )
-        self._rejected_s[node_id] = self._clock()
 
 
 def _shows_data(message: Message) -> bool:

@@ -4,6 +4,9 @@
     "m"                             -> format, term, vote, base, last index, the voting flags, the history ID
     "c"                             -> the configuration at the base (`membership.Step`)
     "i"                             -> during a snapshot installation: the new start of the log (`Restart`)
+    "p"                             -> the marks of the configurations up to the base (`membership.Mark`)
+    "o"                             -> present while the node is outdated (`OutdatedRecord`)
+    "a"                             -> the node's lineage, if a recovery has abandoned it and no operator has decided
     "w"                             -> present if the state was found corrupt; the node then refuses to start
 
 Entries are also held in memory (`log_entries.py`) until `unload`. After that, they are read again for lagging members.
@@ -15,17 +18,19 @@ the highest index that may be acknowledged, and `is_vote_durable` is whether ter
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 from pysyncobj.journal import Journal as JournalInterface
 
 from holdfast.cluster.raft import membership
+from holdfast.cluster.raft.consensus import Outdated
 from holdfast.cluster.raft.divergence import REBUILD_ADVICE, REPLACE_NODE_ADVICE
 from holdfast.cluster.raft.entries import Entry, Kind, Position, decode_entry, encode_entry, follow, follows
 from holdfast.cluster.raft.history import NO_HISTORY, History
 from holdfast.cluster.raft.log_entries import LogEntries
-from holdfast.cluster.raft.membership import Configuration, ConfigurationHistory, Step
+from holdfast.cluster.raft.membership import Configuration, ConfigurationHistory, Mark, Marks, Step
+from holdfast.cluster.raft.membership_report import MembershipReport
 from holdfast.proto.errors import Corruption, Diverged
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.store import Store
@@ -36,6 +41,9 @@ _LOG_END = b"m"
 _META = b"m"
 _CONFIGURATION = b"c"
 _RESTART = b"i"
+_MARKS = b"p"
+_OUTDATED = b"o"
+_ABANDONED = b"a"
 _CONDEMNED = b"w"
 
 
@@ -57,6 +65,14 @@ class Restart(msgspec.Struct, frozen=True, array_like=True):
 
     at: Position
     members: Step
+
+
+class OutdatedRecord(msgspec.Struct, frozen=True, array_like=True):
+    """Why a node is outdated: the report of a peer with a newer membership."""
+
+    state: Outdated
+    peer: str
+    newer: MembershipReport
 
 
 def _key(index: int) -> bytes:
@@ -94,6 +110,8 @@ class Journal(LogEntries, JournalInterface):
         self._owed = (0, 0)
         self.history = NO_HISTORY
         """The committed history ID, or else the one that an entry of the log proposes."""
+        self.outdated: OutdatedRecord | None = None
+        self._abandoned_lineage = store.get(_ABANDONED)
         self._puts: dict[bytes, bytes] = {}
         self._deletes: dict[bytes, None] = {}
         self._meta_changed = False
@@ -131,7 +149,11 @@ class Journal(LogEntries, JournalInterface):
 
     def _load(self, stored: bytes) -> None:
         restart = self._store.get(_RESTART)
+        outdated = self._store.get(_OUTDATED)
+        stored_marks = self._store.get(_MARKS)
         try:
+            self.outdated = None if outdated is None else msgspec.msgpack.decode(outdated, type=OutdatedRecord)
+            marks = () if stored_marks is None else msgspec.msgpack.decode(stored_marks, type=Marks)
             self._restart = None if restart is None else msgspec.msgpack.decode(restart, type=Restart)
             meta = msgspec.msgpack.decode(stored, type=_Meta)
             configuration = self._store.get(_CONFIGURATION)
@@ -149,6 +171,7 @@ class Journal(LogEntries, JournalInterface):
         self._owed = (meta.owed_term, meta.owed_index)
         self.history = meta.history
         self.configurations = ConfigurationHistory(step)
+        self.configurations.adopt_earlier(marks)  # none if a release without marks has compacted the log further
         for key, value in self._store.scan(_LOG, _LOG_END):
             self._load_entry(key, value)
         if self.last_index != meta.last_index:
@@ -218,12 +241,45 @@ class Journal(LogEntries, JournalInterface):
             self._evict(index)
         self._trim(to_index)
         self._puts[_CONFIGURATION] = msgspec.msgpack.encode(self.configurations.at(to_index))
+        self._store_marks()
         self._meta_changed = True
 
+    def adopt_marks(self, marks: Sequence[Mark]) -> None:
+        """Take the marks of the memberships that a snapshot has replaced from those of its sender."""
+        self.configurations.adopt_earlier(marks)
+        self._store_marks()
+
+    def _store_marks(self) -> None:
+        self._set(_MARKS, msgspec.msgpack.encode(self.configurations.marks_until(self._base.index)))
+
+    def _set(self, key: bytes, value: bytes | None) -> None:
+        if value is None:
+            self._puts.pop(key, None)
+            self._deletes[key] = None
+        else:
+            self._deletes.pop(key, None)
+            self._puts[key] = value
+
     def _evict(self, index: int) -> None:
-        key = _key(index)
-        self._puts.pop(key, None)
-        self._deletes[key] = None
+        self._set(_key(index), None)
+
+    # What the node has learned about its own data. Releases up to 0.8.0 ignore these keys.
+
+    def record_outdated(self, record: OutdatedRecord | None) -> None:
+        """Record why this node is outdated, or with None that it no longer is. Durable with the next sync."""
+        self.outdated = record
+        self._set(_OUTDATED, None if record is None else msgspec.msgpack.encode(record))
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether a recovery has abandoned this node. A recovery from its own data ends that."""
+        return self._abandoned_lineage == self.configurations.current.lineage
+
+    def record_abandoned(self, *, is_abandoned: bool) -> None:
+        """Set `is_abandoned`. Durable with the next sync."""
+        if is_abandoned != self.is_abandoned:
+            self._abandoned_lineage = self.configurations.current.lineage if is_abandoned else None
+            self._set(_ABANDONED, self._abandoned_lineage)
 
     # The history ID (DESIGN.md, "Histories")
 

@@ -18,6 +18,7 @@ from holdfast.cluster.raft.entries import Entry, Position
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.lease import lease_s
 from holdfast.cluster.raft.log_compaction import lag
+from holdfast.cluster.raft.membership_report import MembershipReport
 from holdfast.cluster.raft.messages import Append, AppendReply, Commit, MalformedMessage, Message, TimeoutNow
 from holdfast.cluster.raft.progress import Mode, Progress
 from holdfast.cluster.raft.quorum import reached_by_majority
@@ -93,6 +94,8 @@ class Leadership:
         """How long this node's syncs take if its disk is slow, otherwise 0."""
         self.audit_test_due_s = float("-inf")
         """When this leader may have the members' audit devices tested again."""
+        self.report_memberships: Callable[[], MembershipReport | None] = lambda: None
+        """Returns the report that each probe carries."""
         self._may_lease = timing.leader_lease
         self._lease_until_s = float("-inf")
 
@@ -324,6 +327,7 @@ class Leadership:
             agreed=self.comparison.agreed,
             far=self._far,
             slow_sync_ms=self.slow_sync_ms,
+            memberships=self.report_memberships() if probe else None,
         )
 
     def _without_log(self, node_id: str) -> Entry | Position:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from bisect import bisect_left, bisect_right
 
-from holdfast.cluster.raft.entries import Entry, Kind, Position, position
+from holdfast.cluster.raft.entries import Entry, Kind, Position, is_empty_noop, position
 
 
 class LogEntries(ABC):
@@ -53,6 +53,13 @@ class LogEntries(ABC):
     def restore_entries(self) -> list[Entry]:
         """Return the RESTORE entries, without reading the disk."""
         return [held for held in self._entries if isinstance(held, Entry) and held.kind is Kind.RESTORE]
+
+    def find_last_change(self) -> Position:
+        """Return the position of the last entry that is not an empty no-op, or else of the base."""
+        for held in reversed(self._entries):
+            if not (isinstance(held, Entry) and is_empty_noop(held)):
+                return position(held)
+        return self._base
 
     def at(self, index: int) -> Entry | Position | None:
         """Return the position of an entry or of the base, or None outside the log. This never reads the disk."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Send
-from holdfast.cluster.raft.messages import LogReport, Message, ReadIndex, ReadIndexReply
+from holdfast.cluster.raft.messages import LogReport, Message, ReadIndex, ReadIndexReply, Recovery
 from holdfast.cluster.raft.quorum import reached_by_majority
 from holdfast.cluster.raft.timing import Timing
 
@@ -46,6 +46,8 @@ class MajorityContact:
         self._sent_s: dict[int, float] = {}
         self._responses: dict[str, _Response] = {}
         self._proved_s = -math.inf
+        self.describe_recovery: Callable[[], Recovery | None] = lambda: None
+        """Returns the recovery that each response reports."""
 
     def age_s(self, now_s: float) -> float:
         """Return the age of the latest proof, or infinity. The only voter needs none."""
@@ -56,6 +58,11 @@ class MajorityContact:
     def is_recent(self, now_s: float) -> bool:
         """Return whether a majority has answered one of the last few challenges."""
         return self.age_s(now_s) <= _RECENT_CHALLENGES * self._timing.challenge_s
+
+    def have_all_answered(self, since_s: float) -> bool:
+        """Return whether every other member has answered a challenge that was sent since a time."""
+        answered = {node_id for node_id, response in self._responses.items() if response.sent_s >= since_s}
+        return answered >= set(self._journal.configurations.peers) - {self._self_id}
 
     def expedite(self) -> None:
         """Make the next challenge due immediately."""
@@ -90,7 +97,11 @@ class MajorityContact:
                 self._send(
                     node_id,
                     ReadIndexReply(
-                        term=self._journal.getCurrentTerm(), question=message.question, index=None, report=report
+                        term=self._journal.getCurrentTerm(),
+                        question=message.question,
+                        index=None,
+                        report=report,
+                        recovery=self.describe_recovery(),
                     ),
                 )
         elif isinstance(message, ReadIndexReply) and message.report is not None:

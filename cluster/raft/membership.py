@@ -6,7 +6,9 @@ journal updates the history with every change to the log, so the two cannot get 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import hashlib
+from collections.abc import Callable, Iterable, Sequence
+from typing import Annotated
 
 import msgspec
 
@@ -15,6 +17,9 @@ from holdfast.cluster.raft.consensus import Member
 
 MEMBERS_MAX = 64
 """Maximum number of members in a cluster, including learners."""
+
+MARKS_MAX = 64
+"""How many of its latest memberships a node remembers, also after their entries are compacted."""
 
 
 class Configuration(msgspec.Struct, frozen=True, array_like=True):
@@ -129,11 +134,36 @@ class Step(msgspec.Struct, frozen=True, array_like=True):
     configuration: Configuration = Configuration()
 
 
+class Mark(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Identifies a membership entry after it is compacted."""
+
+    index: int
+    fingerprint: bytes
+    sole_voter: str
+    """The only voter of the configuration; empty if it has several."""
+    lineage_bytes: int
+    """The length of its lineage."""
+
+
+Marks = Annotated[tuple[Mark, ...], msgspec.Meta(max_length=MARKS_MAX)]
+
+
+def compute_mark(step: Step) -> Mark:
+    """Return a step's mark. Releases compare marks, so a field that a later one adds must not change the result."""
+    configuration = step.configuration
+    seats = [(member.node_id, member.cluster_address, member.voter) for member in configuration.members]
+    fingerprint = hashlib.blake2b(msgspec.msgpack.encode((seats, configuration.lineage)), digest_size=8).digest()
+    voters = configuration.voters
+    return Mark(step.index, fingerprint, voters[0] if len(voters) == 1 else "", len(configuration.lineage))
+
+
 class ConfigurationHistory:
     """The membership configuration as of the last compacted log entry, and every later configuration."""
 
     def __init__(self, base: Step) -> None:
         self._steps = [base]
+        self._earlier: tuple[Mark, ...] = ()
+        """The marks of the configurations before the first step."""
         self._on_change: Callable[[], None] = lambda: None
         self._refresh()
 
@@ -145,6 +175,26 @@ class ConfigurationHistory:
         self.index, self.current = self._steps[-1].index, self._steps[-1].configuration
         self.voters = self.current.voters
         self.peers = tuple(member.node_id for member in self.current.members)
+        self._marks: tuple[Mark, ...] | None = None
+
+    @property
+    def marks(self) -> tuple[Mark, ...]:
+        """The marks of the latest configurations, in log order and without a gap."""
+        if self._marks is None:
+            self._marks = self.marks_until(self.index)
+        return self._marks
+
+    def marks_until(self, index: int) -> tuple[Mark, ...]:
+        """Return the marks of the latest configurations up to an index that is not below the first step's."""
+        steps = [step for step in self._steps if 0 < step.index <= index]
+        return (*self._earlier, *map(compute_mark, steps[-MARKS_MAX:]))[-MARKS_MAX:]
+
+    def adopt_earlier(self, marks: Sequence[Mark]) -> None:
+        """Take the marks that precede the first step from a sequence, if that includes the step."""
+        first = compute_mark(self._steps[0])
+        if first in marks:
+            self._earlier = tuple(marks[: marks.index(first)])
+            self._marks = None
 
     @property
     def previous(self) -> Configuration:
@@ -173,10 +223,12 @@ class ConfigurationHistory:
     def reset(self, base: Step) -> None:
         """Restart the history with a snapshot's configuration."""
         self._steps = [base]
+        self._earlier = ()
         self._refresh()
         self._on_change()
 
     def compact(self, to_index: int) -> None:
         """Drop the history up to `to_index`. The current configuration does not change."""
+        self._earlier = self.marks_until(to_index)[:-1]
         self._steps = [self.at(to_index), *(step for step in self._steps if step.index > to_index)]
         self._refresh()

@@ -14,7 +14,9 @@ import msgspec
 
 from holdfast.cluster.raft.divergence import StateMark
 from holdfast.cluster.raft.entries import Count, Digest, Entry, Position
+from holdfast.cluster.raft.history import History
 from holdfast.cluster.raft.membership import MEMBERS_MAX, Step
+from holdfast.cluster.raft.membership_report import MembershipReport
 from holdfast.storage.decoding import MALFORMED
 
 MESSAGE_BYTES_MAX = 8 * 1024 * 1024
@@ -114,6 +116,7 @@ class Append(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=5):
         vote until it has them again.
     far: the members that are far from the leader.
     slow_sync_ms: how long the leader's syncs take if its disk is slow, otherwise 0.
+    memberships: while the leader is probing, those in its log. None from releases up to 0.8.0.
     """
 
     term: Count
@@ -131,6 +134,7 @@ class Append(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=5):
     acknowledged_before_loss: Count = 0
     far: Names = ()
     slow_sync_ms: Count = 0
+    memberships: MembershipReport | None = None
 
 
 class SuccessorReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
@@ -225,16 +229,25 @@ class LogReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=F
         return self.last_term, self.last_index
 
 
+class Recovery(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
+    """A lineage, and a lower bound of the time since its last recovery from quorum loss."""
+
+    lineage: bytes
+    age_ms: Count
+
+
 class ReadIndexReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=10, gc=False):
     """The response to a ReadIndex. `index` is None if the sender is not the leader.
 
     report: the response to a challenge, which never has an index.
+    recovery: with a report, the recovery that has abandoned the sender, if any.
     """
 
     term: Count
     question: Count
     index: Count | None
     report: LogReport | None = None
+    recovery: Recovery | None = None
 
 
 class SnapshotOffer(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=20):
@@ -279,6 +292,15 @@ class SnapshotProgress(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
     have: Count
 
 
+class Greeting(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
+    """The first frame from each end of a session. It arrives even if the session is then rejected."""
+
+    history: History
+    recovery: Recovery
+    memberships: MembershipReport
+    is_log_complete: bool
+
+
 Message = (
     PreVote
     | PreVoteReply
@@ -299,7 +321,7 @@ _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(Message)
 
 
-def encode(message: Message) -> bytes:
+def encode(message: Message | Greeting) -> bytes:
     """Encode a message for the wire."""
     return _ENCODER.encode(message)
 
@@ -315,6 +337,14 @@ def decode(payload: bytes) -> Message:
     if isinstance(message, Append):
         _check_entries(message)
     return message
+
+
+def decode_greeting(payload: bytes) -> Greeting:
+    """Decode a received greeting. Raises MalformedMessage."""
+    try:
+        return msgspec.msgpack.decode(payload, type=Greeting)
+    except MALFORMED as error:
+        raise MalformedMessage("the payload is not a valid greeting") from error
 
 
 def _check_entries(message: Append) -> None:

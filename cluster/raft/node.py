@@ -51,6 +51,7 @@ from holdfast.cluster.raft.consensus import (
     Listener,
     Member,
     Outcome,
+    Outdated,
     Role,
     RoleListener,
     TransitionListener,
@@ -61,7 +62,7 @@ from holdfast.cluster.raft.fitness import Impairment
 from holdfast.cluster.raft.history import NO_HISTORY, History, encode_header, split_header
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
-from holdfast.cluster.raft.lineage import PeerDecision, decode_opening, encode_opening, judge
+from holdfast.cluster.raft.lineage import PeerDecision, decode_opening
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.messages import MalformedMessage
 from holdfast.cluster.raft.outbox import Job, OnJobDone
@@ -98,11 +99,6 @@ from holdfast.storage.store import Store
 
 T = TypeVar("T")
 _log = structlog.get_logger(__name__)
-
-_SPLIT_CLUSTER_ADVICE = (
-    "the peer was recovered from quorum loss without this node, but this node's cluster is still working:"
-    " there are now two clusters. See docs/operations/quorum-recovery.md"
-)
 
 _VALUES_AT_ONCE = 16
 """The number of records that are fetched before their size is known."""
@@ -149,8 +145,6 @@ class RaftNode:
         self._limits = limits or Limits()
         self._eligible = False
         self._impairments: dict[Impairment, bool] = {}
-        self._has_led = False
-        self._other_lineage = b""
         self._stopped = self._ended = False
         self._fatal: Fatal | None = None
         self._tick_scheduled = False
@@ -172,7 +166,7 @@ class RaftNode:
         self.on_write_limit: Callable[[], None] = lambda: None
         self.on_read_limit: Callable[[], None] = lambda: None
         """Called when the queue of proposals, or that of reads, rejects one."""
-        self._announced: tuple[Role, int, str, bool] | None = None
+        self._announced: tuple[Role, int, str, bool, Outdated] | None = None
         self._turns = -1
         self._machine: Raft | None = None
         self._transfers: set[asyncio.Future[str]] = set()
@@ -203,6 +197,7 @@ class RaftNode:
             on_replaced=self._replaced,
             on_transitions=lambda transitions: self.on_transitions(transitions),
             test_audit=lambda node_ids, on_tested: self.test_audit(node_ids, on_tested),
+            address=self._member.cluster_address,
         )
         self._machine.set_eligible(eligible=self._eligible)
         for impairment, is_impaired in self._impairments.items():
@@ -340,11 +335,10 @@ class RaftNode:
 
     def _announce(self) -> None:
         machine = self._running()
-        now = (machine.role, machine.term, machine.leader_id, machine.ready)
+        now = (machine.role, machine.term, machine.leader_id, machine.ready, machine.outdated.state)
         if now == self._announced:
             return
         self._announced = now
-        self._has_led |= machine.role is Role.LEADER
         _log.info("raft_state", role=now[0].value, term=now[1], leader=now[2], ready=now[3])
         status = self.status()
         for listener in list(self._role_listeners):
@@ -382,6 +376,9 @@ class RaftNode:
 
     def confirm_contact(self) -> None:
         self._started().confirm_contact()
+
+    def set_abandoned(self, *, is_abandoned: bool) -> None:
+        self._started().set_abandoned(is_abandoned=is_abandoned)
 
     def _started(self) -> Raft:
         if self._machine is None:
@@ -430,6 +427,9 @@ class RaftNode:
 
     def current(self) -> bool:
         return self._machine is not None and self._machine.current()
+
+    def is_outdated(self) -> bool:
+        return self._machine is not None and self._machine.outdated.state is not Outdated.NO
 
     def is_member(self) -> bool:
         machine = self._machine
@@ -617,9 +617,18 @@ class RaftNode:
         history, _ = split_header(header)
         return self._machine is not None and self._machine.history_guard.admits_call(history)
 
+    def greeting(self) -> bytes:
+        """Return what each end of a Raft session sends first; empty before `start`."""
+        return b"" if self._machine is None else self._machine.greeting()
+
+    def greeted(self, peer: str, greeting: bytes) -> None:
+        """Handle a peer's `greeting`. Raises MalformedMessage."""
+        if greeting:
+            self._guarded(lambda: self._started().greeted(peer, greeting))
+
     def opening(self) -> bytes:
         """Return what every peer that connects is sent for its `judge`."""
-        return encode_opening(self.lineage, self._history)
+        return b"" if self._machine is None else self._machine.opening()
 
     def judge(self, peer: str, opening: bytes) -> bool:
         """Return whether this node may talk to a dialled peer.
@@ -629,22 +638,9 @@ class RaftNode:
         machine = self._machine
         if machine is None or self._ended:
             return False
-        lineage, history = decode_opening(opening)
-        if lineage and machine.history_guard.is_foreign(history, peer_has_data=True):
-            return True  # both sides reject, and report, each other's messages
-        verdict = judge(
-            self.lineage,
-            lineage,
-            log_complete=machine.log.log_complete,
-            has_led_or_heard=self._has_led or (machine.leader_contact_s > float("-inf") and machine.leader_id != peer),
-        )
-        if verdict is PeerDecision.FOUNDED:
-            machine.log.note_founded()
-            self._wake()
-        elif verdict is PeerDecision.REJECT and lineage != self._other_lineage:
-            self._other_lineage = lineage
-            _log.error("cluster_recovered_apart", peer=peer, advice=_SPLIT_CLUSTER_ADVICE)
-        elif verdict is PeerDecision.LEFT_BEHIND:
+        verdict = machine.judge(peer, opening)
+        if verdict is PeerDecision.LEFT_BEHIND:
+            lineage, _ = decode_opening(opening)
             self._stop_excluded(lineage)
         return verdict in (PeerDecision.SPEAK, PeerDecision.FOUNDED)
 

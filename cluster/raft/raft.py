@@ -18,11 +18,11 @@ from typing import Any
 import structlog
 from pysyncobj.node import Node
 
-from holdfast.cluster.raft import membership, restore
-from holdfast.cluster.raft.append_entries import accept, reaches
+from holdfast.cluster.raft import membership, messages, restore
+from holdfast.cluster.raft.append_entries import accept, compare_until, reaches
 from holdfast.cluster.raft.autopilot_driver import AutopilotDriver
 from holdfast.cluster.raft.chassis import Chassis
-from holdfast.cluster.raft.consensus import Contact, Outcome, Role, TransitionListener
+from holdfast.cluster.raft.consensus import Contact, Outcome, Outdated, Role, TransitionListener
 from holdfast.cluster.raft.contacts import Contacts
 from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER, DiskSpeed
 from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
@@ -32,15 +32,19 @@ from holdfast.cluster.raft.history import FOUNDING_INDEX, ID_BYTES, History
 from holdfast.cluster.raft.history_guard import HistoryGuard
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
+from holdfast.cluster.raft.lineage import PeerDecision, decode_opening, encode_opening
+from holdfast.cluster.raft.lineage_guard import LineageGuard
 from holdfast.cluster.raft.log_compaction import LogCompactor
 from holdfast.cluster.raft.majority_contact import MajorityContact
-from holdfast.cluster.raft.membership import Configuration
+from holdfast.cluster.raft.membership import Configuration, Mark
 from holdfast.cluster.raft.membership_changes import MemberChanges, OnChangeDone
+from holdfast.cluster.raft.membership_report import MembershipReport
 from holdfast.cluster.raft.messages import (
     Append,
     AppendReply,
     Commit,
     FitnessReport,
+    Greeting,
     Message,
     PreVote,
     PreVoteReply,
@@ -55,6 +59,7 @@ from holdfast.cluster.raft.messages import (
     VoteReply,
 )
 from holdfast.cluster.raft.outbox import Job, OnJobDone, Outbox, RunJob
+from holdfast.cluster.raft.outdated import OutdatedGuard
 from holdfast.cluster.raft.proposals import OnDone, Proposal, Proposals, not_leader, outcome_unknown
 from holdfast.cluster.raft.quorum_contact import QuorumContact
 from holdfast.cluster.raft.read_index import ReadIndexQueries
@@ -120,6 +125,7 @@ class Raft(Chassis):
     rng: the source of election timeouts and of request, snapshot and history ids.
     run_job: runs syncs and other blocking jobs in the worker.
     wake: requests a tick.
+    address: the configured cluster address.
     """
 
     def __init__(
@@ -141,6 +147,7 @@ class Raft(Chassis):
         on_replaced: Callable[[bool], None] = lambda _keys_replaced: None,
         on_transitions: TransitionListener = lambda _transitions: None,
         test_audit: AuditTester = lambda _node_ids, _on_tested: None,
+        address: str = "",
     ) -> None:
         self.restores = Restores(on_content_wanted)
         self._sender: SnapshotSender | None = None
@@ -180,7 +187,7 @@ class Raft(Chassis):
         self.majority = MajorityContact(
             node_id, journal, timing, new_question=self.barriers.new_question, send=self._send
         )
-        self._waking = Waking(self.majority, self.barriers)
+        self._waking = Waking(self.majority, self.barriers, meeting_s=timing.meeting_s)
         self._mismatched_peers: set[str] = set()
         self._condemn_on_corruption = _CondemnOnCorruption(journal)
         self.node_id = node_id
@@ -197,6 +204,10 @@ class Raft(Chassis):
         self.leader_contact_s = float("-inf")
         self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader before a restart
         self._votes_sent_s = float("-inf")
+        self._has_led = False
+        self._leader_commit = 0
+        self._leader_marks: Sequence[Mark] = ()
+        """The commit index in the leader's last message, and the memberships in its last probe."""
         self._leader_gone = False
         """Whether, since the leader's last message, its connection opened or closed or it stepped down."""
         self._stepped_s = clock()
@@ -230,6 +241,17 @@ class Raft(Chassis):
         self.history_guard = HistoryGuard(journal, commit=lambda: self.commit, clock=clock, on_reset=self._start_over)
         self.history_guard.bind_if_committed()
         transport.history = lambda: journal.history
+        self.lineages = LineageGuard(journal, clock)
+        self.majority.describe_recovery = self.lineages.describe_excluding
+        self.outdated = OutdatedGuard(
+            node_id,
+            journal,
+            address=address,
+            commit=lambda: self.commit,
+            is_working=self._is_in_working_majority,
+            clock=clock,
+            on_change=self._outdated_changed,
+        )
         self._reporting = FollowerComparison()
         self.scrub = Scrub(machine, timing, clock())
         self._changes = MemberChanges(journal, timing, self._append_members)
@@ -354,6 +376,11 @@ class Raft(Chassis):
         self._waking.begin(self._clock())
         self._request_maintenance()
 
+    def set_abandoned(self, *, is_abandoned: bool) -> None:
+        """See `Consensus.set_abandoned`."""
+        self.log.record_abandoned(is_abandoned=is_abandoned)
+        self._wake()
+
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
         """Register the staging store into which the snapshot file with this SHA-256 was unpacked for a restore."""
         self.restores.prepare(sha256, content)
@@ -404,6 +431,9 @@ class Raft(Chassis):
             alone=self.log.configurations.voters == (self.node_id,),
             is_answered=self._waking.is_answered(self._clock()),
             is_current=self._waking.is_current,
+            has_met_members=self._waking.has_met_members(self._clock()),
+            has_peers=len(self.log.configurations.peers) > 1,
+            recovery_age_s=self.lineages.recovery_age_s,
         )
 
     def is_far(self) -> bool:
@@ -445,6 +475,8 @@ class Raft(Chassis):
             self.log.note_founded()
         self.history_guard.bind_if_committed()
         self._apply()
+        if self.outdated.state is Outdated.CATCHING_UP:
+            self.outdated.end_if_caught_up(self.applied, is_level_with_leader=self._is_level_with_leader)
         if self.leadership is not None:
             self._drive_leadership(self.leadership, now_s, committed, maintenance=maintenance)
         self._read_index.step(now_s, self.applied)
@@ -517,6 +549,114 @@ class Raft(Chassis):
         self._campaign.end()
         self._receiver.drop()
 
+    # Meeting peers, whether or not a session results
+
+    def greeting(self) -> bytes:
+        """Return what each end of a session sends first, for the other's `greeted`."""
+        greeting = Greeting(
+            history=self.log.history,
+            recovery=self.lineages.describe_own(),
+            memberships=self.outdated.report(),
+            is_log_complete=self.log.log_complete,
+        )
+        return messages.encode(greeting)
+
+    def greeted(self, node_id: str, payload: bytes) -> None:
+        """Compare a peer's lineage and membership with this node's. Raises MalformedMessage."""
+        greeting = messages.decode_greeting(payload)
+        if self.failed is not None or not self.history_guard.shares_history(greeting.history):
+            return
+        self._compare_memberships(node_id, greeting.memberships)
+        self.lineages.compare(node_id, greeting.recovery, is_log_complete=greeting.is_log_complete)
+        if greeting.is_log_complete:
+            self.outdated.note_sole_voter(node_id, greeting.memberships)
+
+    def opening(self) -> bytes:
+        """Return what every peer that connects is sent for its `judge`."""
+        return encode_opening(self.log.configurations.current.lineage, self.log.history)
+
+    def judge(self, node_id: str, opening: bytes) -> PeerDecision:
+        """Decide how to treat a dialled peer. After LEFT_BEHIND, the driver stops the node permanently."""
+        lineage, history = decode_opening(opening)
+        if lineage and self.history_guard.is_foreign(history, peer_has_data=True):
+            return PeerDecision.SPEAK  # both sides reject, and report, each other's messages
+        has_heard = self.leader_contact_s > float("-inf") and self.leader_id != node_id
+        verdict = self.lineages.judge(node_id, lineage, has_led_or_heard=self._has_led or has_heard)
+        if verdict is PeerDecision.FOUNDED:
+            self._wake()
+        return verdict
+
+    # Outdated nodes
+
+    def _is_in_working_majority(self) -> bool:
+        """Return whether there are several voters, and a majority of them has just confirmed this node's leader."""
+        has_leader = self.ready if self.leadership is not None else self.leader_id and not self._contact.needs_proof
+        if not has_leader or len(self.log.configurations.voters) < 2:
+            return False
+        return self.quorum_contact_age_s() <= self._timing.step_down_s + self._timing.silence_tolerance_s
+
+    @property
+    def _is_level_with_leader(self) -> bool:
+        """Whether this node has applied an entry of the current term, and all that it knows to be committed."""
+        return self.machine.applied.term == self.term and self.applied >= self._leader_commit and bool(self.leader_id)
+
+    def _compare_memberships(self, node_id: str, report: MembershipReport) -> None:
+        is_newer = self.outdated.compare(node_id, report)
+        if is_newer and self.outdated.state in (Outdated.UNVERIFIED, Outdated.CATCHING_UP):
+            self._contacts.meet(dict(report.configuration.contacts))
+
+    def _outdated_changed(self) -> None:
+        if not self.outdated.may_lead:
+            self._become_follower(self.term, self.leader_id if self._follows_while_outdated else "")
+            self._campaign.end()
+        self.turns += 1
+        self._request_maintenance()
+
+    @property
+    def _follows_while_outdated(self) -> bool:
+        return self.role is Role.FOLLOWER and not self.outdated.keeps_data
+
+    def _admits_membership(self, node_id: str, history: History, message: Message) -> bool:
+        """Compare a leader's memberships before its term is adopted. Return whether to process the message."""
+        if type(message) is Append and message.contacts and self.history_guard.shares_history(history):
+            if message.memberships is not None:
+                self._compare_memberships(node_id, message.memberships)
+            if message.term >= self.term and self.outdated.ignores_leader(node_id, message):
+                return False
+        return not self.outdated.keeps_data
+
+    def _verify_own_entries(self, node_id: str, message: Append) -> bool:
+        """As an outdated sole voter, compare the last change with the leader's log, and undo the no-ops after it.
+
+        Return whether that is done, so that the message can be handled as usual. Until then, the log does not change.
+        """
+        own = self.machine.find_rewind_point(self.log.find_last_change())
+        if message.acknowledged_before_loss:
+            self._record_lost_entries(message.acknowledged_before_loss)
+        if message.prev_index > own.index:
+            self._reply(node_id, self._append_reply(message, accepted=False, index=own.index + 1), entries_durable=True)
+            return False
+        index, is_same = compare_until(self.log, message, own.index)
+        if not is_same:
+            self.outdated.conclude(Outdated.HAS_OWN_WRITES)
+        elif index < own.index:
+            self._post(node_id, self._append_reply(message, accepted=True, index=index))
+        elif not self._jobs:  # otherwise the next heartbeat repeats this
+            self._rewind(own)
+            return True
+        return False
+
+    def _rewind(self, to: Position) -> None:
+        """Remove the no-ops that this node committed alone. The state goes first, so that it stays within the log."""
+        self.scrub.abandon()
+        self.machine.rewind(to)
+        self.applied = self.machine.applied.index
+        self.commit = min(self.commit, to.index)
+        if self.log.last_index > to.index:
+            self.log.truncate(to.index + 1)
+        self.outdated.conclude(Outdated.CATCHING_UP)
+        self._state_replaced(self.applied, ())
+
     # Sessions and messages: the callbacks of pysyncobj's transport
 
     def _SyncObj__onMessageReceived(self, node: Node, received: tuple[History, Message]) -> None:  # noqa: N802
@@ -528,11 +668,15 @@ class Raft(Chassis):
         self._note_step(now_s)
         if type(message) is not AppendReply:  # a reply may restore quorum contact; the next tick checks
             self._check_quorum(now_s)
+        if not self._admits_membership(node_id, history, message):
+            return
         if not self._accepts_message(node_id, message):
             return
         if self.majority.owns(message):
             if self.history_guard.shares_history(history):
                 self.majority.receive(node_id, message)
+                if isinstance(message, ReadIndexReply) and message.recovery is not None:
+                    self.lineages.note_recovery(message.recovery)
             return
         admitted = self.history_guard.admit(node_id, history, message)
         if admitted is not None:
@@ -721,6 +865,7 @@ class Raft(Chassis):
         now_s = self._clock()
         self._campaign.end()
         self._awaits_slow_votes = False
+        self._has_led = True
         self.leadership = Leadership(
             self_id=self.node_id,
             term=self.term,
@@ -731,6 +876,7 @@ class Raft(Chassis):
             send=self._send,
         )
         self.leadership.commit = self.commit
+        self.leadership.report_memberships = self.outdated.report
         self.log.cluster_time_ms = lambda: self.leadership.cluster_time_ms(self._clock()) if self.leadership else 0
         self._leadership_began(self.leadership)
         self.transition("onBecomeLeader")
@@ -745,7 +891,7 @@ class Raft(Chassis):
         self.leader_id = ""
         if self._disk_is_stalled(now_s):
             return
-        if not self.is_voter:
+        if not (self.is_voter and self.outdated.may_lead):
             for voter in self._other_voters():
                 self._send(voter, PreVote(term=0, last_index=0, last_term=0))
             return
@@ -915,6 +1061,8 @@ class Raft(Chassis):
 
     def _on_timeout_now(self, node_id: str, message: TimeoutNow) -> None:
         if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.log_complete:
+            if not self.outdated.may_lead:
+                return
             now_s = self._clock()
             # A request that was buffered during a process pause is read just after resuming.
             if self._disk_is_stalled(now_s) or now_s - self._resumed_s < 2 * self._timing.heartbeat_s:
@@ -962,6 +1110,11 @@ class Raft(Chassis):
         if message.contacts:
             self._contacts.meet(dict(message.contacts))
         self._contacts.clear_callers()
+        self._leader_commit = message.commit
+        if message.memberships is not None:
+            self._leader_marks = message.memberships.marks
+        if self.outdated.state is Outdated.UNVERIFIED and not self._verify_own_entries(node_id, message):
+            return
         if message.commit > 1:
             self.log.note_founded()
         if message.acknowledged_before_loss and not self._matches_leader_to(message.acknowledged_before_loss):
@@ -1078,6 +1231,8 @@ class Raft(Chassis):
     def _on_snapshot_offer(self, node_id: str, message: SnapshotOffer) -> None:
         if not self._from_leader(node_id, message.term):
             self._send(node_id, SnapshotProgress(term=self.term, id=message.id, attempt=message.attempt, have=0))
+        elif self.outdated.state is Outdated.UNVERIFIED:
+            self.outdated.conclude(Outdated.UNVERIFIABLE)
         elif not self._needs_no_snapshot(message.at):
             self._receiver.offered(node_id, message)
 
@@ -1115,6 +1270,7 @@ class Raft(Chassis):
         self.commit = self.applied = at.index
         self.history_guard.bind_for_snapshot(at.index)
         changed = install(ready, journal=self.log, machine=self.machine, home=self._home)
+        self.log.adopt_marks(self._leader_marks)
         self._receiver.installed()
         _log.info("snapshot_installed", index=at.index, term=at.term)
         self._state_replaced(at.index, changed)

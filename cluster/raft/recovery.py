@@ -133,7 +133,7 @@ def survey(
         members=current.members,
         promoting=current.promoting,
         lineage=current.lineage.hex(),
-        log_complete=journal.log_complete,
+        log_complete=journal.log_complete and journal.outdated is None,
         founded=journal.founded,
         runs=_runs(journal.base, entries),
         digests=tuple(

@@ -5,6 +5,7 @@
     "t" cluster time (8 bytes) request key -> empty: an index of request records by time, for pruning
     "m"                                    -> the applied position (`AppliedMeta`)
     "c"                                    -> the configuration at that position
+    "n"                                    -> if the last entries were empty no-ops: the header before them
     "s"                                    -> only in a restored state: see `write_restored_header`
 
 A record's revision is the index of the entry that wrote it, plus `AppliedMeta.ahead`.
@@ -25,7 +26,7 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate, Outcome, Transition
 from holdfast.cluster.raft.divergence import REBUILD_ADVICE
-from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Digest, Entry, Kind, Position, split_batches
+from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Digest, Entry, Kind, Position, is_empty_noop, split_batches
 from holdfast.cluster.raft.state_digest import CONTENT_BYTES, ContentHash, combine_digests, roll, roll_restore
 from holdfast.proto.errors import Corruption, Fatal
 from holdfast.storage.batch import Batch, Change, RangePrecondition, Record, Replicated
@@ -46,6 +47,7 @@ _REQUEST = b"r"
 _REQUEST_TIME = b"t"
 _META = b"m"
 _CONFIGURATION = b"c"
+_BEFORE_NOOPS = b"n"
 RESTORED_SUM = b"s"
 _U64 = struct.Struct(">Q")
 FORMAT = 2
@@ -98,7 +100,9 @@ class StateMachine:
         """Switch to another store and load its header."""
         self._store = store
         stored = store.get(_META)
+        earlier = store.get(_BEFORE_NOOPS)
         try:
+            self._before_noops = None if earlier is None else msgspec.msgpack.decode(earlier, type=AppliedMeta)
             self._meta = AppliedMeta() if stored is None else msgspec.msgpack.decode(stored, type=AppliedMeta)
         except MALFORMED as error:
             raise Corruption(f"the state's header cannot be decoded; {REBUILD_ADVICE}") from error
@@ -214,15 +218,41 @@ class StateMachine:
 
     def apply(self, entries: Sequence[Entry]) -> Chunk:
         """Apply entries that directly follow what has been applied, in one atomic write."""
-        run = _Run(self, self._meta)
+        run = _Run(self, self._meta, self._before_noops)
         outcomes = [run.entry(entry) for entry in entries]
         puts, deletes = run.writes()
         pruned = self._expired(run.meta.at.cluster_time_ms, run.requests)
         puts.append((_META, msgspec.msgpack.encode(run.meta)))
+        if run.before_noops is not self._before_noops:
+            if run.before_noops is None:
+                deletes.append(_BEFORE_NOOPS)
+            else:
+                puts.append((_BEFORE_NOOPS, msgspec.msgpack.encode(run.before_noops)))
         self._store.write(puts, deletes + pruned)
         self._meta = run.meta
+        self._before_noops = run.before_noops
         self._remember(run.digests)
         return Chunk(outcomes, [*run.records, *run.revised], run.transitions)
+
+    def find_rewind_point(self, last_change: Position) -> Position:
+        """Return the earliest position, from the log's last change on, from which the state can continue.
+
+        A release up to 0.8.0 may have applied that change without updating the header that `rewind` restores.
+        """
+        if self.applied.index <= last_change.index:
+            return last_change
+        if self._before_noops is not None and self._before_noops.at.index >= last_change.index:
+            return self._before_noops.at
+        return self.applied
+
+    def rewind(self, to: Position) -> None:
+        """Durably undo the empty no-ops after a result of `find_rewind_point`. No record changes."""
+        if self.applied.index > to.index:
+            assert self._before_noops is not None, "a no-op was applied"
+            assert self._before_noops.at == to, "only no-ops are undone"
+            self._store.write([(_META, msgspec.msgpack.encode(self._before_noops))], [_BEFORE_NOOPS])
+            self.adopt(self._store)
+        self._store.sync()
 
     def _remember(self, digests: dict[int, bytes]) -> None:
         self._digests.update(digests)
@@ -315,9 +345,10 @@ class _Run:
         altered the revision of every record, these are the keys of the cluster's own records (class CLUSTER).
     """
 
-    def __init__(self, machine: StateMachine, meta: AppliedMeta) -> None:
+    def __init__(self, machine: StateMachine, meta: AppliedMeta, before_noops: AppliedMeta | None) -> None:
         self._machine = machine
         self.meta = meta
+        self.before_noops = before_noops
         self.records: dict[bytes, bytes | None] = {}
         self.requests: dict[bytes, tuple[int, bytes]] = {}
         self.digests: dict[int, bytes] = {}
@@ -334,6 +365,7 @@ class _Run:
         at = self.meta.at
         if entry.index != at.index + 1 or entry.term < at.term or entry.cluster_time_ms < at.cluster_time_ms:
             raise Fatal(f"entry {entry.index} does not follow the last applied entry ({at.index})")
+        self.before_noops = (self.before_noops or self.meta) if is_empty_noop(entry) else None
         outcomes: list[Outcome] = []
         if entry.kind is Kind.BATCHES:
             try:

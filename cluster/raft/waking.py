@@ -16,7 +16,8 @@ from holdfast.proto.errors import Cancelled, HoldfastError, Overloaded
 class Waking:
     """Obtains two proofs that are newer than the latest call of `begin`."""
 
-    def __init__(self, majority: MajorityContact, barriers: Barriers) -> None:
+    def __init__(self, majority: MajorityContact, barriers: Barriers, *, meeting_s: float) -> None:
+        self._meeting_s = meeting_s
         self._majority = majority
         self._barriers = barriers
         self._began_s = -math.inf
@@ -44,10 +45,14 @@ class Waking:
         """Return whether a majority of the current voters has answered a challenge that was sent since then."""
         return self._majority.age_s(now_s) <= now_s - self._began_s
 
+    def has_met_members(self, now_s: float) -> bool:
+        """Return whether every member has answered since then, or has had the time to show that it was recovered."""
+        return now_s - self._began_s >= self._meeting_s or self._majority.have_all_answered(self._began_s)
+
     def step(self, now_s: float) -> None:
         """Start the read barrier, which has no timeout, or finish once both proofs have arrived."""
         if self.is_current:
-            self.is_active = not self.is_answered(now_s)
+            self.is_active = not (self.is_answered(now_s) and self.has_met_members(now_s))
         elif self._barrier is None:
             with suppress(Overloaded):  # the next step tries again
                 self._barrier = self._barriers.add(self._passed)

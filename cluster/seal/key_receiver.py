@@ -1,9 +1,9 @@
 """The receiving side of a root key handover: how a sealed member gets the root key from another member.
 
 With `on_quorum_return: peers`, or `auto` after the auto-unseal providers were tried, the node requests the key if it
-has not been unsealed since it started or sealed itself on quorum loss. A node that an operator sealed stays sealed. The
-node also accepts a key that a member offers on behalf of the share holders. In both cases it must have quorum contact,
-so that the quorum guard is armed from the start.
+has not been unsealed since it started or sealed itself on quorum loss. A node that an operator sealed, or that a
+recovery has abandoned, stays sealed. The node also accepts a key that a member offers on behalf of the share holders.
+In both cases it must have quorum contact, so that the quorum guard is armed from the start.
 
 Contact means a known leader, and is at most 1 s old. With `auto`, each round tries the providers in priority order, and
 then the members only if this node's `share_with_peers` is set. The leader is asked first. Rounds use exponential
@@ -137,7 +137,8 @@ class KeyReceiver:
 
     def _should_unseal(self) -> bool:
         seal = self._seal
-        return seal.initialized and seal.sealed and (self._lost_quorum() or not seal.was_unsealed) and self._in_contact
+        is_wanted = seal.initialized and seal.sealed and (self._lost_quorum() or not seal.was_unsealed)
+        return is_wanted and self._in_contact and not self._consensus.status().is_abandoned
 
     @property
     def _in_contact(self) -> bool:

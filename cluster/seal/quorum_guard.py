@@ -17,6 +17,9 @@ once it has also caught up. A single voter is its own quorum and cannot lose it 
 remains: contact may appear newer than it is by less than one grace period, so a follower that is paused repeatedly
 seals within twice the grace period.
 
+A cluster that stood still was not working. If a node is waking, or has sealed itself here, and learns that the cluster
+was recovered from quorum loss without it in the meantime, it seals and is *abandoned*: only an operator unseals it.
+
 The guard and consensus use CLOCK_BOOTTIME where it exists. CLOCK_MONOTONIC stops while the machine is suspended, so old
 contact would look fresh afterwards. Wall clock steps are ignored, so a faulty time server cannot seal a cluster.
 """
@@ -32,6 +35,7 @@ from typing import Protocol
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.lineage_guard import ABANDONED_ADVICE
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
@@ -187,6 +191,13 @@ _WAKING = (
     " node, or retry"
 )
 
+_OUTDATED = (
+    "this node's data is older than its cluster's, so it serves nothing: use another node. `holdfast status` shows"
+    " whether it is catching up"
+)
+
+_ABANDONED = "the cluster was recovered from a lost quorum without this node, while it was paused"
+
 _log = structlog.stdlib.get_logger(__name__)
 
 
@@ -248,6 +259,8 @@ class QuorumGuard:
         self.on_waking_change: Callable[[], None] = lambda: None
         """Called when `is_waking` changes while the node is unsealed. Must not block."""
         self._paused_s = 0.0
+        self._still_since_s = math.inf
+        """Since when a pause or a lost quorum has kept this node from serving; infinite if neither does."""
         self._was_sealed = True
 
     def start(self) -> None:
@@ -282,16 +295,22 @@ class QuorumGuard:
         now_s = self._runtime.monotonic()
         contact = self._consensus.contact()
         age_s = contact.majority_age_s
-        verdict = watch.observe(now_s, age_s, alone=contact.alone, is_answered=contact.is_answered)
+        is_alone = contact.alone and not contact.has_peers  # a non-voter can be recovered too
+        verdict = watch.observe(now_s, age_s, alone=is_alone, is_answered=contact.is_answered)
         self._lacks_leader = watch.armed and contact.leader_age_s > self._grace_s
+        if now_s - contact.recovery_age_s > self._still_since_s:
+            self._abandon()
         if verdict is WatchResult.HOLD:
-            if self.is_waking and watch.answer_by_s is None and contact.is_current:
+            has_proofs = self.is_waking and watch.answer_by_s is None and contact.is_current
+            if has_proofs and contact.has_met_members:
                 self._resume()
         elif self._seal.sealed:
             return
         elif verdict is WatchResult.WOKE:
+            self._still_since_s = min(self._still_since_s, before_s)
             self._ask(now_s - before_s)
         else:
+            self._still_since_s = min(self._still_since_s, now_s - age_s)
             self._seal_node(verdict, age_s)
 
     def _ask(self, paused_s: float) -> None:
@@ -303,8 +322,17 @@ class QuorumGuard:
 
     def _resume(self) -> None:
         self.is_waking = False
+        self._still_since_s = math.inf
         _log.info("serving_after_pause")
         self.on_waking_change()
+
+    def _abandon(self) -> None:
+        self._still_since_s = math.inf
+        self._consensus.set_abandoned(is_abandoned=True)
+        if not self._seal.sealed:
+            self._seal.seal(_ABANDONED)
+            self._on_sealed()
+        _log.error("abandoned_by_recovery", advice=ABANDONED_ADVICE)
 
     def _seal_node(self, verdict: WatchResult, age_s: float) -> None:
         self.lost_quorum = True
@@ -321,14 +349,18 @@ class QuorumGuard:
         self._on_sealed()
 
     def check_awake(self) -> None:
-        """Raise NoLeader until a node that was paused has reached a majority and caught up."""
+        """Raise NoLeader while this node is outdated, and after a pause until it has its proofs."""
         self.check()
+        if self._consensus.is_outdated():
+            raise NoLeader(_OUTDATED)
         if self.is_waking:
             raise NoLeader(_WAKING)
 
     def check_leader(self) -> None:
         """Raise NoLeader like `check_awake`, and if only its contact with a majority keeps this node unsealed."""
         self.check()
+        if self._consensus.is_outdated():
+            raise NoLeader(_OUTDATED)
         if self.is_waking:
             raise NoLeader(_WAKING)
         if not self._lacks_leader or self._seal.sealed:
@@ -372,6 +404,8 @@ class QuorumGuard:
         if status.sealed:
             return
         self.lost_quorum = False
+        self._still_since_s = math.inf
+        self._consensus.set_abandoned(is_abandoned=False)  # an abandoned node does not unseal itself
         if self._watch is not None:
             now_s = self._runtime.monotonic()
             contact = self._consensus.contact()

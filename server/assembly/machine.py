@@ -9,6 +9,7 @@ from pathlib import Path
 
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import Job
+from holdfast.cluster.peer.greeter import Greeter
 from holdfast.cluster.peer.history_check import HistoryCheck
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import Kind, PeerTls
@@ -81,6 +82,10 @@ class Machine(Host):
             allow=partial(_accepts, later),
             lineage=lambda: later.consensus.raft.opening(),
             judge=lambda peer, opening: later.consensus.raft.judge(peer, opening),
+            greeter=Greeter(
+                own=lambda: later.consensus.raft.greeting(),
+                receive=lambda peer, greeting: later.consensus.raft.greeted(peer, greeting),
+            ),
             history=HistoryCheck(
                 own=lambda: later.consensus.raft.history_header(),
                 admits=lambda header: later.consensus.raft.admits_history(header),

@@ -177,7 +177,7 @@ class Sealing:
         self._guard.on_waking_change = listener
 
     def check_awake(self) -> None:
-        """Raise NoLeader until a node that was paused has reached a majority and caught up."""
+        """Raise NoLeader while this node is outdated, or has not caught up after a pause."""
         self._guard.check_awake()
 
     def check_leader(self) -> None:

@@ -21,6 +21,13 @@ class Check(enum.StrEnum):
     JOIN_LIST = "join_list"
 
 
+class Cause(enum.StrEnum):
+    """Why the link to a member fails although that member is running."""
+
+    OUTDATED = "outdated"
+    RECOVERED_APART = "recovered_apart"
+
+
 class FailedCheck(msgspec.Struct, frozen=True, omit_defaults=True):
     """A check that fails. It is shown without a token, so it has no address, path or error message."""
 
@@ -28,10 +35,13 @@ class FailedCheck(msgspec.Struct, frozen=True, omit_defaults=True):
     """A `Check`, or one that only the sender's later release has."""
     member: str = ""
     """The other end, for LINK and CALLS."""
+    cause: str = ""
+    """A `Cause`, if one is known."""
 
     def explain(self) -> Explanation:
         """Return what the failure means, and what to do."""
-        problem, remedy = _EXPLANATIONS.get(self.check, (f"fails the check {self.check}", "see its log"))
+        unknown = Explanation(f"fails the check {self.check}", "see its log")
+        problem, remedy = _EXPLANATIONS.get(self.cause) or _EXPLANATIONS.get(self.check, unknown)
         return Explanation(problem.replace("{member}", self.member), remedy)
 
 
@@ -45,6 +55,14 @@ _EXPLANATIONS: dict[str, Explanation] = {
     Check.CALLS: Explanation(
         "gets no response to its calls to {member}",
         "check that member, DNS and firewalls; `member_check_failed` in this node's log has the cause",
+    ),
+    Cause.OUTDATED: Explanation(
+        "has no working link to {member}, which has returned from an older image of its disk",
+        "run `holdfast status` there, and see docs/operations/damaged-node.md",
+    ),
+    Cause.RECOVERED_APART: Explanation(
+        "has no link to {member}, which is on the other side of a recovery from a lost quorum",
+        "keep only one of the two clusters, as in docs/operations/quorum-recovery.md",
     ),
     Check.PEER_CERTIFICATE: Explanation(
         "cannot reconnect to members, because its cluster certificate has expired or is not valid yet", _RENEW

@@ -8,10 +8,10 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.cluster.peer.calls import PeerCalls
-from holdfast.cluster.raft.consensus import Consensus, PeerProgress
+from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus, PeerProgress
 from holdfast.proto.errors import HoldfastError, Overloaded, Unimplemented
 from holdfast.server.members.member_status import STATUS_CALL
-from holdfast.server.service.checks import Check, FailedCheck
+from holdfast.server.service.checks import Cause, Check, FailedCheck
 
 EVERY_S = 5.0
 RETRY_S = 1.0
@@ -34,6 +34,12 @@ def _deciding_check(peer: PeerProgress) -> Check:
     return Check.CALLS if peer.connected else Check.LINK
 
 
+def _find_cause(node_id: str, status: ConsensusStatus) -> str:
+    if node_id in status.recovered_apart:
+        return Cause.RECOVERED_APART
+    return Cause.OUTDATED if node_id in status.outdated_peers else ""
+
+
 class LinkMonitor:
     """Calls the members on the sessions that forward writes, which also keeps those open for a failover."""
 
@@ -46,8 +52,9 @@ class LinkMonitor:
         """Return the confirmed failures. That of a Raft session ends as soon as the session is back."""
         if not self._streaks:
             return []
+        status = self._consensus.status()
         return [
-            FailedCheck(_deciding_check(peer), node_id)
+            FailedCheck(_deciding_check(peer), node_id, _find_cause(node_id, status))
             for node_id, peer in self._other_members().items()
             if self._count_failures(peer) >= FAILURES_MIN
         ]

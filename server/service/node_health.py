@@ -150,7 +150,7 @@ class NodeHealth:
         self._sealing.check()
         if self._front_end.is_stopping:
             return HealthState.STOPPING
-        if self._sealing.is_waking:
+        if self._sealing.is_waking or (self._consensus.is_outdated() and not self._seal.sealed):
             return HealthState.NO_LEADER
         return state_of(
             self._consensus,

@@ -18,7 +18,7 @@ def limit_tolerance(
     """
 
     def fails(member: str, check: Check, other: str = "") -> bool:
-        return FailedCheck(check, other) in failures.get(member, ())
+        return any((failure.check, failure.member) == (check, other) for failure in failures.get(member, ()))
 
     def reaches(member: str, other: str) -> bool:
         if fails(member, Check.PEER_CERTIFICATE):

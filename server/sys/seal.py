@@ -13,8 +13,10 @@ from typing import Any
 import msgspec
 import structlog
 
-from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus, Outdated
 from holdfast.cluster.raft.history_guard import describe_foreign_peers
+from holdfast.cluster.raft.lineage_guard import ABANDONED_ADVICE, describe_recovered_apart
+from holdfast.cluster.raft.outdated import describe_outdated, describe_outdated_peers
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config
@@ -120,6 +122,20 @@ def next_step(
             " they are needed; key shares still unseal the node."
         )
     return ""
+
+
+def _advise_on_own_data(consensus: ConsensusStatus) -> str:
+    """Return why this node must not serve its data, which replaces all advice on its quorum and its seal."""
+    if consensus.outdated is not Outdated.NO:
+        return f"{describe_outdated(consensus.outdated, consensus.outdated_by)}."
+    return f"{ABANDONED_ADVICE}." if consensus.is_abandoned else ""
+
+
+def _advise_on_peers(consensus: ConsensusStatus) -> str:
+    """Return advice on the peers that may serve other data under this cluster's name."""
+    if consensus.recovered_apart:
+        return f"{describe_recovered_apart(consensus.recovered_apart)}."
+    return f"{describe_outdated_peers(consensus.outdated_peers)}." if consensus.outdated_peers else ""
 
 
 def _unseal(status: SealStatus, on_quorum_return: str) -> str:
@@ -399,6 +415,7 @@ class SealPaths:
             majority_responds=consensus.majority_responds,
             initialization=initialization,
         )
+        step = f"{_advise_on_own_data(consensus) or step} {_advise_on_peers(consensus)}".strip()
         remaining_s = conditions.seconds_until_seal
         drill = conditions.in_drill
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {conditions.reminder}".strip()
@@ -420,7 +437,7 @@ class SealPaths:
         if report.reason != Reason.INITIALIZING:
             step = f"{step} {describe_ignored(conditions.ignored_settings)}".strip()
         failures = conditions.failed_checks
-        step = f"{step} {describe_failures(failures)}".strip()
+        step = f"{step} {describe_failures(failure for failure in failures if not failure.cause)}".strip()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -455,6 +472,10 @@ class SealPaths:
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"slow_disk": True} if consensus.slow_disk else {}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
+            **({} if consensus.outdated is Outdated.NO else {"outdated": consensus.outdated.value}),
+            **({"outdated_peers": list(consensus.outdated_peers)} if consensus.outdated_peers else {}),
+            **({"abandoned": True} if consensus.is_abandoned else {}),
+            **({"recovered_apart": list(consensus.recovered_apart)} if consensus.recovered_apart else {}),
             **({"differing_settings": differing} if (differing := conditions.differing_settings) else {}),
             **({"differing_seal_providers": differing_providers} if differing_providers else {}),
             **({"failed_checks": msgspec.to_builtins(list(failures))} if failures else {}),

@@ -101,6 +101,12 @@ class InstrumentedConsensus(Consensus):
     def confirm_contact(self) -> None:
         self._inner.confirm_contact()
 
+    def is_outdated(self) -> bool:
+        return self._inner.is_outdated()
+
+    def set_abandoned(self, *, is_abandoned: bool) -> None:
+        self._inner.set_abandoned(is_abandoned=is_abandoned)
+
     def overdue(self) -> bool:
         return self._inner.overdue()
 

@@ -80,7 +80,7 @@ MUTANTS = (
     Mutant(
         "history_ignored_in_lineage",
         "another cluster's recovery stops this node for good",
-        Edit(raft("node"), "RaftNode.judge", "machine.history_guard.is_foreign(history, peer_has_data=True)", "False"),
+        Edit(raft("raft"), "Raft.judge", "self.history_guard.is_foreign(history, peer_has_data=True)", "False"),
         (unit("node", "recovery_of_another_history_stops_no_node"),),
     ),
     Mutant(

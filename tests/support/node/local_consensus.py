@@ -27,6 +27,7 @@ from holdfast.cluster.raft.consensus import (
     Listener,
     Member,
     Outcome,
+    Outdated,
     PeerProgress,
     Role,
     RoleListener,
@@ -100,6 +101,10 @@ class LocalConsensus:
         self.quorum_contact_age_s = 0.0
         self.is_answered = self.is_current = True
         self.majority_responds = False
+        self.outdated = Outdated.NO
+        self.is_abandoned = False
+        self.has_met_members = True
+        self.recovery_age_s = float("inf")
         self.faults: deque[Fault] = deque()
         self.proposed: list[Batch] = []
         self.most_at_once = 0
@@ -262,10 +267,19 @@ class LocalConsensus:
             alone=[one.node_id for one in self.members.values() if one.voter] == [self.node_id],
             is_answered=self.is_answered,
             is_current=self.is_current,
+            has_met_members=self.has_met_members,
+            has_peers=len(self.members) > 1,
+            recovery_age_s=self.recovery_age_s,
         )
 
     def confirm_contact(self) -> None:
         self.is_answered = self.is_current = False
+
+    def is_outdated(self) -> bool:
+        return self.outdated is not Outdated.NO
+
+    def set_abandoned(self, *, is_abandoned: bool) -> None:
+        self.is_abandoned = is_abandoned
 
     def overdue(self) -> bool:
         self.overdue_turns -= 1
@@ -332,6 +346,8 @@ class LocalConsensus:
             quorum_contact_age_s=self.quorum_contact_age_s,
             cluster_time_ms=self.cluster_time_ms,
             restored_index=self.restored_index,
+            outdated=self.outdated,
+            is_abandoned=self.is_abandoned,
             peers=tuple(self._progress(self.members.values())),
         )
 

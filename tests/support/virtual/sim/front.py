@@ -12,7 +12,7 @@ from support.virtual.raft_world import Process, Queue, World
 from support.virtual.sim.checks import PACE, Violation
 
 from holdfast.cluster.raft.admission import admit
-from holdfast.cluster.raft.consensus import Contact, Outcome
+from holdfast.cluster.raft.consensus import Contact, Outcome, Outdated
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
 from holdfast.core.background.suspension import SuspensionDetector
@@ -142,6 +142,14 @@ class Front:
     def confirm_contact(self) -> None:
         """See Consensus."""
         self.process.machine.confirm_contact()
+
+    def is_outdated(self) -> bool:
+        """See Consensus."""
+        return self.process.machine.outdated.state is not Outdated.NO
+
+    def set_abandoned(self, *, is_abandoned: bool) -> None:
+        """See Consensus."""
+        self.process.machine.set_abandoned(is_abandoned=is_abandoned)
 
     @property
     def _patience_s(self) -> float:

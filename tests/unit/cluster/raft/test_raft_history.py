@@ -7,9 +7,9 @@ from support.virtual.raft_machine import HISTORY, SingleMachine, entries_of, noo
 from holdfast.cluster.raft import messages, recovery
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow
 from holdfast.cluster.raft.history import FOUNDING_INDEX, NO_HISTORY, History
-from holdfast.cluster.raft.history_guard import REPORTED_S
 from holdfast.cluster.raft.lineage import decode_opening, encode_opening
 from holdfast.cluster.raft.membership import Step
+from holdfast.cluster.raft.recent_peers import REPORTED_S
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel
 

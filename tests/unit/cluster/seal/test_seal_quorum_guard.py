@@ -8,7 +8,7 @@ import pytest
 from support.node.local_consensus import LocalConsensus
 from support.node.seal_managers import Clock, initialized, manager_of, unsealed
 
-from holdfast.cluster.raft.consensus import Member
+from holdfast.cluster.raft.consensus import Member, Outdated
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
 from holdfast.cluster.seal.seal import SealManager
@@ -109,6 +109,67 @@ def pause(rig: Rig, seconds: float = GRACE_S + 1) -> None:
     rig.consensus.quorum_contact_age_s = 0.0  # a message that was sent during the pause, and read just now
     with pytest.raises(NoLeader, match="was paused"):
         rig.guard.check_leader()
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+async def test_outdated_node_serves_nothing_and_keeps_its_keys(enabled: bool) -> None:
+    async with guarded(enabled=enabled) as rig:
+        rig.consensus.outdated = Outdated.CATCHING_UP
+        for check in (rig.guard.check_leader, rig.guard.check_awake):
+            with pytest.raises(NoLeader, match="older than its cluster's"):
+                check()
+        rig.consensus.outdated = Outdated.NO
+        rig.guard.check_leader()
+        assert not rig.seal.sealed
+
+
+def answer(rig: Rig, *, has_met_members: bool) -> None:
+    rig.consensus.is_answered = rig.consensus.is_current = True
+    rig.consensus.has_met_members = has_met_members
+    rig.passes(1, contact=True)
+
+
+@pytest.mark.parametrize("is_voter", [True, False])
+async def test_recovery_during_a_pause_abandons_the_node_until_it_is_unsealed(is_voter: bool) -> None:
+    async with guarded() as rig:
+        rig.consensus.members["node-2"] = Member(
+            node_id="node-2", cluster_address="h:1", api_address="h:2", voter=is_voter
+        )
+        pause(rig)
+        answer(rig, has_met_members=False)
+        assert rig.guard.is_waking
+        rig.consensus.recovery_age_s = GRACE_S
+        answer(rig, has_met_members=True)
+        assert (rig.seal.sealed, rig.consensus.is_abandoned, rig.sealings) == (True, True, 1)
+        await unsealed(rig.seal, rig.shares)
+        rig.passes(1, contact=True)
+        assert (rig.seal.sealed, rig.consensus.is_abandoned) == (False, False)
+
+
+async def test_recovery_before_a_pause_seals_nothing() -> None:
+    async with guarded() as rig:
+        pause(rig)
+        rig.consensus.recovery_age_s = GRACE_S + 5
+        answer(rig, has_met_members=True)
+        rig.guard.check_leader()
+        assert not rig.seal.sealed
+
+
+async def test_node_that_has_served_since_its_pause_ignores_a_recovery() -> None:
+    async with guarded() as rig:
+        pause(rig)
+        answer(rig, has_met_members=True)
+        rig.consensus.recovery_age_s = 5
+        rig.passes(1, contact=True)
+        assert (rig.seal.sealed, rig.consensus.is_abandoned) == (False, False)
+
+
+async def test_recovery_after_a_lost_quorum_abandons_the_sealed_node() -> None:
+    async with guarded() as rig:
+        rig.passes(GRACE_S + 1, contact=False)
+        rig.consensus.recovery_age_s = 5
+        rig.passes(1, contact=False)
+        assert (rig.consensus.is_abandoned, rig.sealings) == (True, 1)
 
 
 @pytest.mark.parametrize("proofs", [("is_answered", "is_current"), ("is_current", "is_answered")])

@@ -155,6 +155,19 @@ async def test_peer_unseal_retries_after_unexpected_error(monkeypatch: pytest.Mo
         assert not failures
 
 
+async def test_abandoned_node_does_not_ask_for_the_root_key() -> None:
+    async with three_nodes(ask=True) as three:
+        await until(lambda: not any(node.seal.sealed for node in three.nodes))
+        _, second, third = three.nodes
+        second.consensus.is_abandoned = True
+        for _ in range(2):  # the second round shows that the abandoned node has had its turn
+            for node in (second, third):
+                node.lost_quorum = True
+                node.seal.seal("contact lost")
+            await until(lambda: not third.seal.sealed)
+            assert second.seal.sealed
+
+
 async def test_peer_unseal_waits_for_quorum_to_return() -> None:
     async with three_nodes(ask=True) as three:
         await until(lambda: not any(node.seal.sealed for node in three.nodes))
