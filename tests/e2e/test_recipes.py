@@ -688,7 +688,8 @@ def test_restore_returns_a_lost_secret_but_no_revoked_token(recipe: Recipe, root
     root.logical.delete("secret/metadata/shop/db")
     root.logical.write("auth/token/revoke", {"token": token})
     recipe.run_at_prompt("snapshot restore", root.sys.seal_status().cluster_name, prompt="to continue: ")
-    recipe.run_at_prompt("snapshot repair", "yes", prompt="to continue: ")
+    recipe.run_at_prompt("repair -dry-run", "yes", prompt="to continue: ")
+    recipe.run("repair -yes")
     assert root.kv.get("shop/db").data == {"password": "first"}
     assert status(running, token) == 403
 

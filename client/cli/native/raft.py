@@ -126,8 +126,8 @@ def _outcome(done: RestoredState) -> str:
         lines.append("The cluster is in a drill, and does not act as production: see `holdfast operator drill-state`.")
     else:
         lines.append(
-            "External systems still have the credentials that were issued or rotated after the snapshot: run"
-            " `holdfast operator raft snapshot repair`."
+            "External systems still have the credentials that were issued or rotated after the snapshot, and removed"
+            " access is back: run `holdfast operator raft snapshot repair`."
         )
     if done.safety_copy:
         lines.append(done.safety_copy)

@@ -2,25 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+import sys
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Command
-from holdfast.client.cli.output.formats import Format, table
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.client.cli.operator.restore_report import (
+    PATH,
+    Entry,
+    Report,
+    format_changes,
+    format_findings,
+    format_report,
+    is_below,
+    list_consequences,
+    read_report,
+)
+from holdfast.client.cli.output.errors import Declined
+from holdfast.client.cli.output.formats import Format, plain
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
-Finding = Mapping[str, str]
-
-_PATH = "sys/restore-repair"
 _BATCH = 20
+_BATCH_MAX = 100
 _EXIT_INCOMPLETE = 2
 _NOT_DISMISSIBLE = ("revoke", "remove")
 _ACTIONS = {
@@ -32,18 +42,14 @@ _ACTIONS = {
 
 _DISMISS_QUESTION = "Their newer passwords and keys are discarded. Dismiss these findings?"
 _REPAIR_QUESTION = "Applications that use what is revoked or retired lose access. Repair these findings?"
-_ADVICE = (
-    "To repeat them, add -adopt-keys (adopt), -retire-revived (retire), or -recover-as=NAME with -prefix (recover).\n"
-    "To accept the restored state and discard the later keys, add -keep-restored."
+_KEEP_QUESTION = (
+    "{path} had been removed as a whole. Keep it? With yes, all its keys and credentials keep working, even those that"
+    " were revoked before its removal. With no, they are retired. Type yes or no: "
 )
-
-
-class _Report(NamedTuple):
-    """The findings and differences in the order of their repair, and the IDs of the obsolete ones."""
-
-    findings: list[Finding]
-    differences: list[Finding]
-    obsolete: list[str]
+_RETIRES_REMOVAL = (
+    "{path} had been removed as a whole, so its keys and credentials are retired. If you need it, restore the snapshot"
+    " again, and first run the command with -keep-restored -prefix={path}"
+)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -55,7 +61,7 @@ class _Report(NamedTuple):
     "--retire-revived", is_flag=True, help="Also disable the revived keys, and revoke the revived credentials."
 )
 @click.option("--recover-as", default="", metavar="NAME", help="Store the colliding key at -prefix under this name.")
-@click.option("--keep-restored", is_flag=True, help="Only discard the later keys, and stop listing what was revived.")
+@click.option("--keep-restored", is_flag=True, help="Only discard the later keys, and stop listing what was undone.")
 @yes_option
 @pass_app
 def repair(
@@ -78,13 +84,18 @@ def repair(
     repeat. The exit code is 2 if a finding remains.
 
     It also lists the later keys that the restore removed, and the keys, certificates, tokens and secret IDs that it
-    revived. These change, and count for the exit code, only with their own flags.
+    revived. These change, and count for the exit code, only with their own flags. Every other undone change, such as a
+    deleted user, is listed for you to repeat, with revived access first.
+
+    On a terminal, -retire-revived asks whether to keep each mount or namespace that had been removed as a whole. With
+    -yes it retires their keys and credentials, so first keep them with -keep-restored and their -prefix.
 
     \b
     Examples:
       holdfast operator raft snapshot repair -dry-run
       holdfast operator raft snapshot repair
       holdfast operator raft snapshot repair -adopt-keys -retire-revived
+      holdfast operator raft snapshot repair -keep-restored -prefix=team/
       holdfast operator raft snapshot repair -recover-as=orders-later -prefix=transit/keys/orders
       holdfast operator raft snapshot repair -dismiss -prefix=database/static-roles/old
     """
@@ -96,37 +107,36 @@ def repair(
     if not (dry_run or yes or app.interactive):
         raise click.UsageError("there is no terminal to confirm at: review the list with -dry-run, then pass -yes")
     with app.grpc_client() as client:
-        report = _read_report(client, prefix, needs_differences=bool(options or keep_restored))
+        report = read_report(client, prefix, needs_differences=bool(options or keep_restored))
         if "uncompared" in report.obsolete:
             app.caution("The restore could not read all of the replaced state, so it may not list every later key.")
         findings = report.findings
         if discards:
             findings = [finding for finding in findings if dismiss and finding["action"] not in _NOT_DISMISSIBLE]
         if dry_run:
-            result = {"findings": findings, "remaining": findings, "differences": report.differences}
-            app.print_target()
-            app.show(result, lambda: _summarize(_format(findings) if findings else "", report.differences))
+            result = {"findings": findings, "remaining": findings}
+            _show(app, report, result, format_report(report, findings, prefix=prefix))
+            _warn(app, [*_explain_removals(report), *list_consequences(report.differences)])
             return
-        differences = report.differences if keep_restored else _select(report.differences, options)
+        if discards:
+            differences = report.differences if keep_restored else []
+            changes = report.changes if keep_restored else []
+            _dismiss(app, client, [*findings, *differences], changes, yes=yes)
+        else:
+            differences = _repair(app, client, report, options, prefix, yes=yes)
+            changes = []
         selected = [*findings, *differences]
-        if selected:
-            click.echo(_format(selected), err=True)
-            app.confirm(_DISMISS_QUESTION if discards else _REPAIR_QUESTION, yes=yes)
-        requests: list[dict[str, object]] = [{"ids": ids} for ids in _batches(findings)]
-        requests += [{"ids": ids} for ids in _split([] if discards else report.obsolete)]
-        requests += [{"ids": ids, **options} for ids in _difference_batches(differences)]
-        for request in requests:
-            for warning in client.logical.write(f"{_PATH}/{'dismiss' if discards else 'apply'}", request).warnings:
-                if app.format is not Format.TABLE:  # the client has printed it otherwise
-                    app.caution(warning)
-        report = _read_report(client, prefix)
+        is_complete = report.is_complete
+        report = read_report(client, prefix)
+        report.is_complete &= is_complete
+        if keep_restored or not dismiss:
+            _send(app, client, "dismiss" if discards else "apply", _as_requests(report.list_repeated_changes()))
     confirmed = {finding["id"] for finding in selected}
     unresolved = (*report.findings, *_with_actions(report.differences, options))
     remaining = [finding for finding in unresolved if finding["id"] in confirmed]
-    outcome = f"{'Dismissed' if discards else 'Repaired'}: {max(len(selected) - len(remaining), 0):,}."
-    result = {"findings": selected, "remaining": remaining, "differences": report.differences}
-    app.print_target()
-    app.show(result, lambda: _summarize(outcome if selected else "", report.differences))
+    count = max(len(selected) - len(remaining), 0) + len(changes)
+    outcome = f"{'Dismissed' if discards else 'Repaired'}: {count:,}." if selected or changes else ""
+    _show(app, report, {"findings": selected, "remaining": remaining}, format_report(report, (), outcome, prefix))
     if remaining:
         app.caution(
             f"Findings remain ({len(remaining):,}): follow their details, and run the command again. For those that you"
@@ -135,33 +145,106 @@ def repair(
         raise click.exceptions.Exit(_EXIT_INCOMPLETE)
 
 
-def _read_report(client: Client, prefix: str, *, needs_differences: bool = False) -> _Report:
-    folder = f"{prefix.strip('/')}/".lstrip("/")
-    report = _Report([], [], [])
-    after = ""
-    while True:
-        page = client.logical.read(_PATH, {"after": after}).data or {}
-        if needs_differences and "differences" not in page:
-            raise FailedPrecondition("this node runs an older version, which does not compare keys: upgrade it")
-        for name, entries in (("findings", report.findings), ("differences", report.differences)):
-            entries.extend(entry for entry in page.get(name, ()) if f"{entry['path']}/".startswith(folder))
-        report.obsolete.extend(page["obsolete"])
-        if not (after := page["next"]):
-            break
-    kinds = list(dict.fromkeys(finding["kind"] for finding in report.findings))
-    report.findings.sort(key=lambda finding: (kinds.index(finding["kind"]), finding["path"]))
-    # What an earlier restore removed can include what a later one did, so it is adopted first.
-    report.differences.sort(key=lambda difference: (difference["path"], -int(difference["age"])))
-    return report
+def _dismiss(app: App, client: Client, findings: Sequence[Entry], changes: Sequence[Entry], *, yes: bool) -> None:
+    if findings:
+        click.echo(format_findings(findings), err=True)
+    if changes:
+        click.echo(format_changes(changes), err=True)
+    if findings or changes:
+        app.confirm(_DISMISS_QUESTION, yes=yes)
+    _send(app, client, "dismiss", _as_requests(entry["id"] for entry in (*findings, *changes)))
 
 
-def _with_actions(differences: Sequence[Finding], options: Collection[str]) -> list[Finding]:
+def _repair(
+    app: App, client: Client, report: Report, options: dict[str, Any], prefix: str, *, yes: bool
+) -> list[Entry]:
+    """Repair the findings, and return the differences that were selected with them."""
+    kept: Collection[str] = ()
+    if "retire_revived" in options and yes:
+        _warn(app, [_RETIRES_REMOVAL.format(path=plain(path)) for path in report.list_removals()])
+    elif "retire_revived" in options:
+        kept = _ask_for_removals(report)
+    candidates = [one for one in report.differences if is_below(one["path"], prefix) and one["id"] not in kept]
+    differences = _select(candidates, options)
+    if report.findings or differences:
+        click.echo(format_findings([*report.findings, *differences]), err=True)
+        _warn(app, list_consequences(differences))
+        app.confirm(_REPAIR_QUESTION, yes=yes)
+    _send(app, client, "dismiss", _as_requests(kept))
+    _send(app, client, "apply", _plan_repairs(report.findings, report.obsolete, differences, options))
+    return differences
+
+
+def _send(app: App, client: Client, route: str, requests: Iterable[dict[str, Any]]) -> None:
+    for request in requests:
+        warnings = client.logical.write(f"{PATH}/{route}", request).warnings
+        if app.format is not Format.TABLE:  # the client has printed them otherwise
+            _warn(app, warnings)
+
+
+def _as_requests(ids: Iterable[str]) -> list[dict[str, Any]]:
+    """Return requests for IDs that cause no call to another system."""
+    return [{"ids": batch} for batch in _split(list(dict.fromkeys(ids)), _BATCH_MAX)]
+
+
+def _show(app: App, report: Report, result: dict[str, Any], text: str) -> None:
+    listed = {"differences": report.differences, "changes": report.changes, "hidden_changes": report.hidden_changes}
+    app.print_target()
+    app.show(result | listed, lambda: text)
+
+
+def _warn(app: App, warnings: Sequence[str]) -> None:
+    for warning in warnings:
+        app.caution(warning)
+
+
+def _explain_removals(report: Report) -> list[str]:
+    return [
+        f"{path} had been removed as a whole. If you restored to get it back, keep it: answer yes when -retire-revived"
+        f" asks, or first run the command with -keep-restored -prefix={path}"
+        for path in map(plain, report.list_removals())
+    ]
+
+
+def _ask_for_removals(report: Report) -> Collection[str]:
+    """Return the IDs to dismiss for the mounts and namespaces that the operator keeps. Raises Declined.
+
+    A later mount at the same path has keys of its own, which stay listed.
+    """
+    later_keys = {difference["id"] for difference in _with_actions(report.differences, ["recover_as"])}
+    ids = []
+    for path in report.list_removals():
+        click.echo(_KEEP_QUESTION.format(path=plain(path)), nl=False, err=True)
+        answer = sys.stdin.readline().strip().lower()
+        if answer not in ("yes", "no"):
+            raise Declined("Nothing was done.")
+        if answer == "yes":
+            ids += [entry["id"] for entry in report.differences if entry.get("removed_with") == path]
+            ids += [change["id"] for change in report.changes if _ended_with(change, path)]
+    return dict.fromkeys(one for one in ids if one not in later_keys)
+
+
+def _ended_with(change: Entry, removal: str) -> bool:
+    return bool(change["effect"] == "revived" and change["path"].startswith(removal))
+
+
+def _plan_repairs(
+    findings: Sequence[Entry], obsolete: list[str], differences: Sequence[Entry], options: dict[str, Any]
+) -> Iterator[dict[str, Any]]:
+    """Yield the requests to `apply`. Secrets come last, because their later values may need adopted keys."""
+    yield from ({"ids": ids} for ids in _batches([one for one in findings if one["kind"] != "secret"]))
+    yield from _as_requests(obsolete)
+    yield from ({"ids": ids, **options} for ids in _difference_batches(differences))
+    yield from ({"ids": ids} for ids in _batches([one for one in findings if one["kind"] == "secret"]))
+
+
+def _with_actions(differences: Sequence[Entry], options: Collection[str]) -> list[Entry]:
     """Return the differences that the flags are meant to resolve."""
     actions = {action for name in options for action in _ACTIONS[name]}
     return [difference for difference in differences if difference["action"] in actions]
 
 
-def _select(differences: Sequence[Finding], options: Collection[str]) -> list[Finding]:
+def _select(differences: Sequence[Entry], options: Collection[str]) -> list[Entry]:
     selected = _with_actions(differences, options)
     if "recover_as" not in options:
         return selected
@@ -171,33 +254,22 @@ def _select(differences: Sequence[Finding], options: Collection[str]) -> list[Fi
     return [difference for difference in selected if not colliding or difference["id"] == colliding[0]["id"]]
 
 
-def _difference_batches(differences: Sequence[Finding]) -> Iterator[list[str]]:
+def _difference_batches(differences: Sequence[Entry]) -> Iterator[list[str]]:
     """Send each key by itself, because its fresh version can take seconds."""
     for is_key, group in groupby(differences, key=lambda difference: difference["kind"] in ("key", "issuer")):
         ids = list(dict.fromkeys(difference["id"] for difference in group))
         yield from ([difference_id] for difference_id in ids) if is_key else _split(ids)
 
 
-def _summarize(outcome: str, differences: Sequence[Finding]) -> str:
-    if not differences:
-        return outcome or _format(())
-    return "\n\n".join(filter(None, (outcome, "Changes that the restore undid:", _format(differences), _ADVICE)))
-
-
-def _batches(findings: Sequence[Finding]) -> Iterator[list[str]]:
+def _batches(findings: Sequence[Entry]) -> Iterator[list[str]]:
     """Combine only the leases of one role, so that a system that hangs does not use up the time of another."""
 
-    def group_of(finding: Finding) -> str:
-        return finding["path"].rpartition("/")[0] if finding["action"] == "revoke" else finding["id"]
+    def group_of(finding: Entry) -> str:
+        return str(finding["path"].rpartition("/")[0] if finding["action"] == "revoke" else finding["id"])
 
     for _, group in groupby(findings, key=group_of):
         yield from _split([finding["id"] for finding in group])
 
 
-def _split(ids: list[str]) -> list[list[str]]:
-    return [ids[start : start + _BATCH] for start in range(0, len(ids), _BATCH)]
-
-
-def _format(findings: Sequence[Finding]) -> str:
-    rows = [[finding[name] for name in ("path", "kind", "action", "detail")] for finding in findings]
-    return table(("Path", "Kind", "Action", "Details"), rows) if rows else "Nothing needs to be repaired."
+def _split(ids: list[str], size: int = _BATCH) -> list[list[str]]:
+    return [ids[start : start + size] for start in range(0, len(ids), size)]

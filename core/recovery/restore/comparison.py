@@ -46,6 +46,7 @@ from holdfast.core.recovery.restore.records import (
     RetainedMount,
     fingerprint,
 )
+from holdfast.core.recovery.restore.undone_search import UndoneSearch
 from holdfast.proto.errors import FailedPrecondition, Sealed
 from holdfast.storage.paths import local_path
 from holdfast.storage.transaction import Transaction
@@ -100,6 +101,8 @@ class Comparison:
         self._is_unchanged: dict[str, bool] = {}
         self._logins: dict[str, dict[str, bytes]] = {}
         """The replaced root credentials that an earlier restore outdated, repaired, by mount prefix and path."""
+        self._changed_passwords: set[str] = set()
+        """The storage paths of the records with a finding, in the replaced or in the restored state."""
 
     async def run(self) -> None:
         """Fill `writes`. Raises only Sealed."""
@@ -118,6 +121,7 @@ class Comparison:
             enabled = {prefix: mount for prefix, mount in mounts.items() if prefix not in removed}
             await self._compare_passwords(mounts, removed)
             for change in (await self._open_changes(self._replaced)).values():
+                self._changed_passwords.add(change.path)
                 with self._tolerating_errors():
                     await self._note_login(change)
             async for _, retained in self._load_folder(self._replaced, MOUNTS, RetainedMount):
@@ -153,6 +157,16 @@ class Comparison:
         self.writes.update(dict.fromkeys(await search.list_outdated()))
         await search.run()
         self.writes |= await past.encode(self._snapshot())  # not limited, because it is far smaller than its records
+        await UndoneSearch(
+            plugins=self._plugins,
+            replaced=search.replaced,
+            snapshot=search.snapshot,
+            tolerating_errors=self._tolerating_errors,
+            add=self._add,
+            merged_paths=search.paths,
+            passwords=self._changed_passwords,
+            amended=self.writes,
+        ).run()
 
     @contextmanager
     def _tolerating_errors(self) -> Iterator[None]:
@@ -227,6 +241,7 @@ class Comparison:
             stored = await records.find(self._snapshot(), change.path, declared.record_type)
             change = replace(change, mount=mount, restored=fingerprint(declared, stored))
         self._add({path: msgspec.msgpack.encode(change)})
+        self._changed_passwords.add(change.path)
 
     async def _note_login(self, change: ChangedPassword) -> None:
         """Prepare a root credential for `_retain`, because no repair reaches retained storage."""

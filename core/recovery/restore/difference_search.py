@@ -28,6 +28,7 @@ from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarat
 from holdfast.core.recovery.restore.repeated_deletions import DISABLED, RepeatedDeletion
 from holdfast.core.recovery.restore.rewound import ADOPTED, MERGED, REWOUND
 from holdfast.core.recovery.restore.rotation_holds import HELD, encode_hold, hold_path
+from holdfast.core.recovery.restore.undone import UNDONE_FOLDERS
 from holdfast.core.tokens import entries, revoked_prefixes, store
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
@@ -78,6 +79,8 @@ class DifferenceSearch:
     add: Callable[[dict[str, bytes]], None]
     bytes_max: int
     past: Past
+    paths: set[str] = field(init=False, default_factory=set)
+    """The API paths that have a difference, or had one in the replaced state."""
     _earlier: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """The open differences of the replaced state, by mount prefix and rule."""
     _deletions: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
@@ -85,7 +88,9 @@ class DifferenceSearch:
 
     async def list_outdated(self) -> list[str]:
         """Return the paths of the snapshot's own differences. The replaced state has those that are still open."""
-        folders = [f"{PREFIX}/{name}" for name in (DIFFERENCES, REPLACED, HELD, REWOUND, MERGED, ADOPTED)]
+        folders = [
+            f"{PREFIX}/{name}" for name in (DIFFERENCES, REPLACED, HELD, REWOUND, MERGED, ADOPTED, *UNDONE_FOLDERS)
+        ]
         return [f"{folder}/{name}" for folder in folders async for name in scan_tree(self.snapshot.begin(), folder)]
 
     async def run(self) -> None:
@@ -116,6 +121,7 @@ class DifferenceSearch:
         changed = await difference.load_object(txn, digest)
         if (await self._plan(self.replaced, rule, difference, changed)).remaining:
             self._earlier[difference.mount.prefix, difference.rule_name].append((difference, changed))
+            self.paths.add(difference.mount.path + difference.path)
 
     async def _load_deletion(self, digest: str) -> None:
         txn = self.replaced.begin()
@@ -210,6 +216,7 @@ class DifferenceSearch:
             if Step.ADOPT in steps and self.snapshot.prefix_of(difference.mount):
                 stored[hold_path(difference.mount.prefix, difference.path, digest)] = encode_hold(self.now)
             self.add(stored)
+            self.paths.add(difference.mount.path + difference.path)
             return True
         return False  # type: ignore[unreachable]  # an error was tolerated
 

@@ -51,13 +51,15 @@ from holdfast.core.recovery.restore.records import (
     RetainedMount,
 )
 from holdfast.core.recovery.restore.report import UNCOMPARED, Action, load_finding, load_lease
+from holdfast.core.recovery.restore.undone import UNDONE_FOLDERS
+from holdfast.core.recovery.restore.undone_report import UndoneReport, load_open_change
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Sealed
 from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
 
 _PAGE = 200
 _BATCH_MAX = 100
 _TIMEOUT_S = 8.0
-_FOLDERS = (*FOLDERS, DIFFERENCES)
+_FOLDERS = (*FOLDERS, DIFFERENCES, *UNDONE_FOLDERS)
 
 _MERGE_FIELDS = {
     "adopt_keys": Boolean("Add the later keys and versions of the selected differences.", default=False),
@@ -70,7 +72,7 @@ class RepairEngine:
     """Serves `sys/restore-repair` in the root namespace, for all namespaces."""
 
     type = "restore-repair"
-    help = "The credentials, passwords and keys that changed after a restored snapshot."
+    help = "The credentials, passwords, keys and other objects that changed after a restored snapshot."
     sole_routes = ("", "apply", "dismiss")
 
     def __init__(
@@ -92,7 +94,9 @@ class RepairEngine:
     def paths(self) -> Sequence[PathSpec]:
         after = {"after": Text("The `next` of the previous response. Repeat until that is empty.")}
         ids = {"ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX, if_empty=IfEmpty.NOTHING)}
-        read = OperationSpec(self._list, "List the findings, the differences, and the IDs of obsolete ones.", after)
+        read = OperationSpec(
+            self._list, "List the findings, the differences, the undone changes, and the IDs of obsolete ones.", after
+        )
         apply = OperationSpec(
             self._apply, "Repair findings. Each that remains has a warning.", ids | _MERGE_FIELDS, serialize=False
         )
@@ -112,12 +116,20 @@ class RepairEngine:
         findings = []
         obsolete = []
         differences = []
+        changes = []
+        undone = UndoneReport(ctx, txn)
         async for finding_id in paced(ids):
             folder, _, digest = finding_id.partition("/")
             if folder == DIFFERENCES:
                 evaluation = await txn.unchecked(evaluate(self._plugins, listing_context(ctx.now), digest, txn))
                 if evaluation is not None and evaluation.plan.remaining:
-                    differences += evaluation.to_response(digest)
+                    removal = await txn.unchecked(undone.find_removal(evaluation))
+                    differences += [entry | {"removed_with": removal} for entry in evaluation.to_response(digest)]
+                else:
+                    obsolete.append(finding_id)
+            elif folder in UNDONE_FOLDERS:
+                if change := await txn.unchecked(load_open_change(txn, finding_id)):
+                    changes.append(await undone.describe(finding_id, change))
                 else:
                     obsolete.append(finding_id)
             elif finding := await txn.unchecked(load_finding(self._plugins, txn, finding_id)):
@@ -125,7 +137,10 @@ class RepairEngine:
                 findings.append({"id": finding_id, "action": finding.action.value, **fields})
             else:
                 obsolete.append(finding_id)
-        return Response(data={"findings": findings, "differences": differences, "obsolete": obsolete, "next": cursor})
+        visible = {"changes": list(filter(None, changes)), "hidden_changes": changes.count(None)}
+        return Response(
+            data={"findings": findings, "differences": differences, **visible, "obsolete": obsolete, "next": cursor}
+        )
 
     async def _dismiss(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
@@ -159,6 +174,8 @@ class RepairEngine:
             for finding_id in ids:
                 if folders.get(finding_id) == DIFFERENCES:
                     warnings += await repair_difference(self._plugins, ctx, finding_id.partition("/")[2], commit)
+                elif folders.get(finding_id) in UNDONE_FOLDERS:
+                    warnings += await commit(partial(_delete_if_repeated, finding_id))
                 elif finding_id not in leases:
                     warnings += await self._repair(ctx, finding_id, commit)
             return [*warnings, *await self._revoke(ctx, leases, commit)] if leases else warnings
@@ -242,6 +259,13 @@ class RepairEngine:
                 path=retained.mount.path, mounts=(retained.mount.uuid,), is_replicated=True
             )
             tombstones.save(txn, prefix, tombstone)
+
+
+async def _delete_if_repeated(change_id: str, txn: Transaction) -> Sequence[str]:
+    if await load_open_change(txn, change_id):
+        return (f"{change_id} remains: repeat the change yourself, or dismiss it",)
+    _delete(txn, change_id)
+    return ()
 
 
 def _delete(txn: Transaction, finding_id: str) -> None:

@@ -35,6 +35,8 @@ from holdfast.core.recovery.restore.records import (
     fingerprint,
 )
 from holdfast.core.recovery.restore.rotation_holds import find_any_hold
+from holdfast.core.recovery.restore.undone import ACCESS_CHANGES
+from holdfast.core.recovery.restore.undone_report import has_revived_access
 from holdfast.storage.transaction import Transaction
 
 UNCOMPARED = "uncompared"
@@ -102,8 +104,18 @@ def attention_checks(plugins: Declarations, txn: Transaction) -> Sequence[Record
                 yield Item(Subject.singleton(Kind.KEY, "sys/restore-repair"), Reason.RESTORED, detail=detail)
                 return
 
+    async def inspect_access(_context: AttentionContext, _view: StorageView, _name: str) -> AsyncIterator[Item]:
+        if await has_revived_access(txn):
+            detail = f"a restore undid changes of users, entities, policies or subscriptions; see {_COMMAND}"
+            yield Item(Subject.singleton(Kind.TASK, "sys/restore-repair"), Reason.RESTORED, detail=detail)
+
     checks = [RecordCheck(f"{folder}/", partial(inspect, folder)) for folder in FOLDERS]
-    return [*checks, RecordCheck(UNCOMPARED, inspect_mounts), RecordCheck(DIFFERENCES, inspect_differences)]
+    return [
+        *checks,
+        RecordCheck(UNCOMPARED, inspect_mounts),
+        RecordCheck(DIFFERENCES, inspect_differences),
+        RecordCheck(ACCESS_CHANGES, inspect_access),
+    ]
 
 
 async def load_finding(plugins: Declarations, txn: Transaction, finding_id: str) -> Finding | None:

@@ -7,7 +7,7 @@ import pytest
 from support.samples import aws as aws_samples
 from support.samples import gcp as gcp_samples
 from support.samples.ldap import FakeDirectory
-from support.virtual.restored_sites import read, repair, reported, restore, run_with_plugins, save
+from support.virtual.restored_sites import REPAIR, read, repair, reported, restore, run_with_plugins, save
 from support.virtual.simulated_sites import Site
 
 from holdfast.auth.aws import AwsMethod
@@ -63,7 +63,8 @@ def test_key_of_an_auth_method_is_adopted(method: Any) -> None:
 async def check_repair_returns_to_the_present(site: Site, snapshot: bytes, paths: list[str]) -> None:
     present = await save(site)
     await restore(site, snapshot)
-    assert await reported(site) == paths
+    undone_access = [REPAIR] if paths[0].startswith("auth/") else []  # until the configuration is as before
+    assert await reported(site) == paths + undone_access
     for _ in range(2):
         assert all("cannot be tested" in warning for warning in await repair(site))
         assert await reported(site) == [path for path in paths if "static-roles" not in path]

@@ -119,6 +119,7 @@ def test_later_credential_is_reported_until_it_is_revoked(new: str, way: str) ->
         assert not servers.accept(login)
         assert not servers.accept(other)
         await repair(site, dismiss=True)
+        await site.write(f"{REPAIR}/dismiss", ids=[change["id"] for change in (await read(site, REPAIR))["changes"]])
         await site.write(f"{REPAIR}/apply", ids=(await read(site, REPAIR))["obsolete"])
         await asyncio.sleep(30)
         assert list(await walk(begin(site), "local/restore")) == ["lineage"]
