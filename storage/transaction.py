@@ -169,6 +169,12 @@ class Transaction:
             known = self._read.setdefault(key, await self._opened(key))
         return known[1]
 
+    async def committed_revision(self, path: str) -> int | None:
+        """Read a record, and return its revision: 0 if it does not exist, None if this transaction has written it."""
+        await self.get(path)
+        key = self._key(path)
+        return None if key in self._written else self._read[key][0]
+
     async def probe(self, path: str) -> bool:
         """Return whether a committed record exists at a path. It is a precondition only if listings are."""
         key = self._key(path)

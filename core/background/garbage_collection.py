@@ -19,8 +19,8 @@ from holdfast.core.leases.retention import RetentionScan
 from holdfast.core.leases.revocation_jobs import end_mount
 from holdfast.core.leases.store import LEASES_PREFIX, load_indexed
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, RETAINED, Scope, retained_prefix
-from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
-from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable, encode_next_table
+from holdfast.core.namespaces.table import TABLE_PATH, build_next_namespaces, stored_namespaces
 from holdfast.core.plugin.helpers.deleted_connections import LOCAL_INDEX, SHARED_INDEX
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
@@ -207,7 +207,7 @@ class GarbageCollector:
                 continue
             if not await remove_below(txn, prefix, PIECE):
                 others = [other for other in table.dropping if other != prefix]
-                txn.put(TABLE_PATH, Namespaces(table.by_path, others).encode())
+                txn.put(TABLE_PATH, (await build_next_namespaces(txn, table.by_path, others)).encode())
                 log.info("namespace_dropped", left=len(others))
             return True
         return False
@@ -225,7 +225,7 @@ class GarbageCollector:
                 continue
             if not await _remove_mount_records(txn, scope, prefix):
                 others = [other for other in table.dropping if other != prefix]
-                txn.put(table_path, MountTable(table.mounts, others).encode())
+                txn.put(table_path, await encode_next_table(txn, scope, table.mounts, others))
                 self.dropped += 1
                 log.info("mount_dropped", left=len(others))
             return True

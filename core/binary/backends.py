@@ -29,9 +29,9 @@ from holdfast.core.mounts.table import (
     MOUNTS_NAME,
     BinaryPlugin,
     Kind,
-    MountTable,
     SpecialPaths,
     check_table_size,
+    encode_next_table,
     mount_table,
 )
 from holdfast.core.plugin import records
@@ -285,7 +285,7 @@ async def _publish(backend: Backend, location: Location, txn: Transaction) -> No
     for path, mount in table.mounts.items():
         if mount.uuid == location.mount.uuid and mount.plugin and mount.plugin != backend.describe(mount.plugin):
             changed = msgspec.structs.replace(mount, plugin=backend.describe(mount.plugin))
-            record = MountTable({**table.mounts, path: changed}, table.dropping).encode()
+            record = await encode_next_table(txn, location.scope, {**table.mounts, path: changed})
             check_table_size(record, "the mount table", "disable a mount, or use another namespace")
             txn.put(location.scope.shared(MOUNTS_NAME), record)
     settings = decode_settings(await txn.get(SETTINGS_PATH))

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import Alias
 from holdfast.core.identity.sites import Site, site_of
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table_in
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, encode_next_table, mount_table_in
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.internal.replicas import committed_revision
 from holdfast.core.plugin.names import sorted_names
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.view import View, transaction_of
@@ -75,7 +76,7 @@ def store_of(view: StorageView, name: str = "") -> StorageView:
 
 def directory(view: StorageView) -> Directory:
     """Return the identity store."""
-    return Directory(store_of(view))
+    return Directory(store_of(view), find_revision=lambda path: committed_revision(view, f"{IDENTITY_NAME}/{path}"))
 
 
 async def directory_for_mount(ctx: HandlerContext, view: StorageView, accessor: str) -> Directory:
@@ -97,7 +98,8 @@ async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:
     """Schedule a sub-prefix of the identity store for garbage collection, like the data of a disabled mount."""
     table = await mounts(view)
     prefix = f"{identity_prefix(ctx.scope)}/{part}"
-    view.put(MOUNTS_NAME, MountTable(table.mounts, (*table.dropping, prefix)).encode())
+    txn = transaction_of(cast("View", view))
+    view.put(MOUNTS_NAME, await encode_next_table(txn, ctx.scope, table.mounts, (*table.dropping, prefix)))
 
 
 async def alias_mounts(ctx: HandlerContext, view: StorageView) -> MountTable:

@@ -26,7 +26,8 @@ from __future__ import annotations
 
 import hashlib
 import string
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 from typing import Literal, TypeVar
 from uuid import UUID
 
@@ -36,6 +37,7 @@ from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
+from holdfast.core.plugin.internal.replicas import committed_revision
 from holdfast.core.plugin.names import Page, all_names, paced, scan, scan_sorted, select_names
 from holdfast.proto.errors import AlreadyExists
 from holdfast.storage.bad_records import BadRecord, MissingRecord, undecodable
@@ -56,6 +58,11 @@ _LARGE_BYTES = 1024
 ALIAS_TAKEN = "alias with combination of mount accessor and name already exists"
 GROUP_ALIAS_TAKEN = "combination of mount and group alias name is already in use"
 
+_GROUP_MEMBERSHIPS = ("updated", "modify_index", "entities_written", "parents")
+"""What changes in a group's record when it gets or loses an entity or a parent."""
+
+_Stored = TypeVar("_Stored", Entity, Group)
+
 
 class Directory:
     """Reads and writes identity records and their indexes. Groups are cached, so a traversal decodes each only once.
@@ -63,7 +70,14 @@ class Directory:
     site: the site whose entity aliases are found by name, besides those that all clusters share.
     """
 
-    def __init__(self, view: StorageView, site: Site | None = None) -> None:
+    def __init__(
+        self,
+        view: StorageView,
+        site: Site | None = None,
+        *,
+        find_revision: Callable[[str], Awaitable[int | None]] | None = None,
+    ) -> None:
+        self._find_revision = find_revision or partial(committed_revision, view)
         self.site = site
         self._view = view
         self._groups: dict[str, Group | None] = {}
@@ -194,7 +208,17 @@ class Directory:
                 return
             if await self._view.get(f"entity-groups/{entity.id}") is not None:
                 self._view.delete(f"entity-groups/{entity.id}")
-        self._view.put(path, encode(entity))
+        self._view.put(path, encode(await self._with_settings_revision(path, entity, ("groups",))))
+
+    async def _with_settings_revision(self, path: str, record: _Stored, memberships: Sequence[str]) -> _Stored:
+        """Note since when only these attributes have changed, so that a failover takes nothing else for unsent."""
+        revision: int | None = None
+        if await self.feature_level() >= FeatureLevel.V0_9 and (encoded := await self._view.get(path)) is not None:
+            stored = decode(encoded, type(record))
+            ignored = {name: getattr(record, name) for name in (*memberships, "settings_revision")}
+            if msgspec.structs.replace(stored, **ignored) == record:
+                revision = stored.settings_revision or await self._find_revision(path)
+        return msgspec.structs.replace(record, settings_revision=revision or msgspec.UNSET)
 
     def drop_entity(self, entity: Entity) -> None:
         """Delete an entity and its index entries."""
@@ -272,7 +296,9 @@ class Directory:
             self._view.put(f"group-alias/{new.id}", group.id.encode())
             if old is None or _alias_key(old) != _alias_key(new):
                 await self._claim(_alias_path("group-alias-of", *_alias_key(new)), group.id, GROUP_ALIAS_TAKEN)
-        self._replace(group)
+        path = f"group/{group.id}"
+        self._view.put(path, encode(await self._with_settings_revision(path, group, _GROUP_MEMBERSHIPS)))
+        self._groups[group.id] = group
 
     async def drop_group(self, group: Group) -> None:
         """Delete a group and its index entries, except the member index. Its ID remains in entities, where it is
@@ -284,10 +310,6 @@ class Directory:
             self._view.delete(f"group-alias/{group.alias.id}")
             self._view.delete(_alias_path("group-alias-of", *_alias_key(group.alias)))
         self._groups[group.id] = None
-
-    def _replace(self, group: Group) -> None:
-        self._view.put(f"group/{group.id}", encode(group))
-        self._groups[group.id] = group
 
     async def members(self, group_id: str, *, limit: int) -> Sequence[str]:
         """Return the IDs of up to `limit` member entities, from committed state."""

@@ -81,6 +81,11 @@ async def _merge_departure(merge: Merge) -> None:
         await directory.put_entity(await with_groups(directory, entity, join=(), leave=[group]), entity)
 
 
+def _has_unsent_settings(merge: Merge, other: Entity | Group) -> bool:
+    """Return False if the other history is known to have changed only memberships since the fork."""
+    return other.settings_revision is UNSET or other.settings_revision > merge.context.replicated_revision
+
+
 async def _merge_entity(merge: Merge) -> None:
     directory = Directory(merge.serving)
     path = f"entity/{merge.name}"
@@ -97,7 +102,7 @@ async def _merge_entity(merge: Merge) -> None:
         merged = await _combine_entities(merge, directory, serving, other)
         if replace(merged, updated=serving.updated) != serving and merge.propose(Step.CONFIGURE, _DIFFERS):
             await directory.put_entity(merged, serving)
-        if merged.disabled and not other.disabled:
+        if merged.disabled and not other.disabled and _has_unsent_settings(merge, other):
             merge.propose(Step.MANUAL, "the primary has disabled it, so it stays disabled")
 
 
@@ -117,6 +122,8 @@ async def _combine_entities(merge: Merge, directory: Directory, serving: Entity,
     left = [id_ for id_, record in memberships.items() if record is None]
     # The ID of a group that is not applied yet is ignored until then.
     groups = (await with_groups(directory, serving, join=joined, leave=left)).groups
+    if not _has_unsent_settings(merge, other):
+        return replace(serving, groups=_union(groups, joined))
     was_disabled_since = serving.disabled and serving.updated >= merge.context.forked
     merged = replace(
         other,
@@ -126,6 +133,7 @@ async def _combine_entities(merge: Merge, directory: Directory, serving: Entity,
         groups=_union(groups, joined),
         merged=_union(serving.merged, other.merged),
         merged_names=serving.merged_names,
+        settings_revision=serving.settings_revision,
         former_names=serving.former_names,
     )
     if await directory.feature_level() < FeatureLevel.V0_7:
@@ -179,8 +187,11 @@ async def _merge_group(merge: Merge) -> None:
             await _store_group(directory, replace(other, members=(), parents=()), None, members)
             await _join_new_parents(merge, directory, other)
         return
+    if not _has_unsent_settings(merge, other):  # each change of its members is an entity's
+        return
     merged = replace(
         other,
+        settings_revision=serving.settings_revision,
         members=serving.members,
         parents=serving.parents,
         updated=serving.updated,

@@ -89,6 +89,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False
     """Whether the client wrote empty metadata, which a read returns as an empty object instead of null."""
+    settings_revision: int | msgspec.UnsetType = msgspec.UNSET
+    """Only its groups have changed since this storage revision. `Directory` sets it, from feature level 8."""
     format: int = FORMAT
 
     def __repr__(self) -> str:
@@ -136,6 +138,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a client wrote `policies`, and `member_entity_ids`. Otherwise Vault mode returns null for none."""
     modify_index: int = 1
     """The number of writes to the group and its alias. Logins that join or leave the group do not count."""
+    settings_revision: int | msgspec.UnsetType = msgspec.UNSET
+    """As in `Entity`, for changes of its member entities and its parents."""
     format: int = FORMAT
 
     def __repr__(self) -> str:

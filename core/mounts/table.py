@@ -18,6 +18,7 @@ from uuid import UUID
 import msgspec
 
 from holdfast.core.mounts.scope import MOUNT_DATA, Scope
+from holdfast.core.recent_changes import TableWrite, note_write
 from holdfast.proto.errors import NO_ROUTE, FailedPrecondition, NotFound
 from holdfast.storage.bad_records import MissingRecord
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -164,15 +165,20 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True):
     format: int
     mounts: dict[str, Mount]
     dropping: tuple[str, ...] = ()
+    writes: tuple[TableWrite, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class MountTable:
     """The mounts of a namespace, by path. Paths end in "/".
 
     dropping: the storage prefixes of disabled mounts that await garbage collection.
+    writes: see `recent_changes.py`.
     """
 
-    def __init__(self, mounts: Mapping[str, Mount], dropping: Sequence[str] = ()) -> None:
+    def __init__(
+        self, mounts: Mapping[str, Mount], dropping: Sequence[str] = (), writes: Sequence[TableWrite] = ()
+    ) -> None:
+        self.writes = tuple(writes)
         self._mounts = dict(mounts)
         self.dropping = tuple(dropping)
 
@@ -222,7 +228,8 @@ class MountTable:
 
     def encode(self) -> bytes:
         """Encode the mount table for storage."""
-        return msgspec.msgpack.encode(_Table(format=FORMAT, mounts=self._mounts, dropping=self.dropping))
+        writes = self.writes or msgspec.UNSET
+        return msgspec.msgpack.encode(_Table(format=FORMAT, mounts=self._mounts, dropping=self.dropping, writes=writes))
 
     @classmethod
     def decode(cls, record: bytes | None) -> MountTable:
@@ -230,7 +237,7 @@ class MountTable:
         if record is None:
             raise MissingRecord("the mount table is missing from an initialised cluster")
         table = decode_record(record, _Table, "the mount table's record")
-        return cls(table.mounts, table.dropping)
+        return cls(table.mounts, table.dropping, table.writes or ())
 
 
 async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
@@ -255,11 +262,27 @@ async def find_mount_table(txn: Transaction, scope: Scope) -> MountTable | None:
     return await txn.parsed(scope.shared(MOUNTS_NAME), decode_if_present)
 
 
+async def encode_next_table(
+    txn: Transaction, scope: Scope, mounts: Mapping[str, Mount], dropping: Sequence[str] | None = None
+) -> bytes:
+    """Encode the table that replaces a namespace's, with a note of what changes. dropping: None keeps it."""
+    table = await mount_table(txn, scope)
+    writes = await note_write(txn, scope.shared(MOUNTS_NAME), table.writes, _settings(table.mounts), _settings(mounts))
+    return MountTable(mounts, table.dropping if dropping is None else dropping, writes).encode()
+
+
+def _settings(mounts: Mapping[str, Mount]) -> dict[str, tuple[str, Mount]]:
+    return {
+        mount.uuid: (path, msgspec.structs.replace(mount, unused=False) if mount.unused else mount)
+        for path, mount in mounts.items()
+    }
+
+
 async def mark_used(txn: Transaction, scope: Scope, path: str) -> None:
     """Clear the `unused` flag of the mount at a path, in the transaction of the first write to the mount."""
     table = await mount_table(txn, scope)
     used = msgspec.structs.replace(table.mounts[path], unused=False)
-    txn.put(scope.shared(MOUNTS_NAME), MountTable({**table.mounts, path: used}, table.dropping).encode())
+    txn.put(scope.shared(MOUNTS_NAME), await encode_next_table(txn, scope, {**table.mounts, path: used}))
 
 
 class _ParsingView(Protocol):

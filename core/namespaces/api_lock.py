@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 from holdfast.common.random_text import random_text
-from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, build_next_namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Text
 from holdfast.core.tokens import ROOT_POLICY
@@ -48,7 +48,7 @@ async def _lock(ctx: HandlerContext, tree: StorageView) -> Response:
     if table.by_path[path].lock is not None:
         raise FailedPrecondition("the namespace is already locked: unlock it with its unlock key or with a root token")
     key = random_text(KEY_CHARS, ctx.random_bytes)
-    store_lock(txn, table, path, hash_key(key))
+    await store_lock(txn, table, path, hash_key(key))
     return Response(data={"unlock_key": key})
 
 
@@ -66,7 +66,7 @@ async def _unlock(ctx: HandlerContext, tree: StorageView) -> Response:
         )
     if key and not hmac.compare_digest(hash_key(key), lock):
         raise PermissionDenied("unlock_key is not the key that unlocks this namespace")
-    store_lock(txn, table, path, None)
+    await store_lock(txn, table, path, None)
     return Response()
 
 
@@ -87,7 +87,7 @@ def hash_key(key: str) -> bytes:
     return hashlib.sha256(key.encode(errors="surrogatepass")).digest()
 
 
-def store_lock(txn: Transaction, table: Namespaces, path: str, lock: bytes | None) -> None:
+async def store_lock(txn: Transaction, table: Namespaces, path: str, lock: bytes | None) -> None:
     """Lock a namespace with the hash of a key, or unlock it with None."""
     changed = msgspec.structs.replace(table.by_path[path], lock=lock)
-    txn.put(TABLE_PATH, Namespaces({**table.by_path, path: changed}, table.dropping).encode())
+    txn.put(TABLE_PATH, (await build_next_namespaces(txn, {**table.by_path, path: changed})).encode())

@@ -32,6 +32,7 @@ from holdfast.core.namespaces.table import (
     TABLE_PATH,
     Namespace,
     Namespaces,
+    build_next_namespaces,
     stored_namespaces,
 )
 from holdfast.core.pipeline.follow_up import FollowUpFailed
@@ -227,7 +228,7 @@ async def _import(ctx: HandlerContext, tree: StorageView) -> Response:
     if table.paths_by_id.get(namespace_id) != path:
         raise AlreadyExists("another namespace has this path or this ID")
     key = ctx.data["unlock_key"]
-    api_lock.store_lock(txn, table, path, api_lock.hash_key(key) if key else None)
+    await api_lock.store_lock(txn, table, path, api_lock.hash_key(key) if key else None)
     return Response()
 
 
@@ -242,7 +243,7 @@ async def _add(ctx: HandlerContext, txn: Transaction, table: Namespaces, path: s
     about = NamespaceMetadata(
         created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {})
     )
-    table = Namespaces({**table.by_path, path: created}, table.dropping)
+    table = await build_next_namespaces(txn, {**table.by_path, path: created})
     record = table.encode()
     check_table_size(record, "the namespace table", "delete a namespace, or use shorter names")
     txn.put(TABLE_PATH, record)
@@ -327,7 +328,7 @@ async def _drop(scope: Scope, txn: Transaction) -> str | None:
     if await is_namespace_protected(txn, scope):
         raise FollowUpFailed(PROTECTED)
     remaining = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
-    txn.put(TABLE_PATH, Namespaces(remaining, (*table.dropping, *scope.everything)).encode())
+    txn.put(TABLE_PATH, (await build_next_namespaces(txn, remaining, (*table.dropping, *scope.everything))).encode())
     txn.delete(metadata_path(scope.path, _parent(table, scope.path)))
     return scope.everything[0]
 

@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.recent_changes import TableWrite, note_write
 from holdfast.core.request import Request
 from holdfast.proto.errors import InvalidArgument, NamespaceLocked
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -52,6 +53,7 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True):
     format: int
     namespaces: dict[str, Namespace]
     dropping: tuple[str, ...] = ()
+    writes: tuple[TableWrite, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class NamespacePath(msgspec.Struct, frozen=True):
@@ -69,9 +71,16 @@ class NamespacePath(msgspec.Struct, frozen=True):
 
 
 class Namespaces:
-    """Namespaces by path, which ends in "/". dropping: prefixes of deleted namespaces that await garbage collection."""
+    """Namespaces by path, which ends in "/".
 
-    def __init__(self, namespaces: Mapping[str, Namespace], dropping: Sequence[str] = ()) -> None:
+    dropping: prefixes of deleted namespaces that await garbage collection.
+    writes: see `recent_changes.py`.
+    """
+
+    def __init__(
+        self, namespaces: Mapping[str, Namespace], dropping: Sequence[str] = (), writes: Sequence[TableWrite] = ()
+    ) -> None:
+        self.writes = tuple(writes)
         self.by_path = dict(namespaces)
         self.dropping = tuple(dropping)
 
@@ -168,13 +177,26 @@ class Namespaces:
 
     def encode(self) -> bytes:
         """Encode the namespace table for storage."""
-        return msgspec.msgpack.encode(_Table(format=FORMAT, namespaces=self.by_path, dropping=self.dropping))
+        table = _Table(
+            format=FORMAT, namespaces=self.by_path, dropping=self.dropping, writes=self.writes or msgspec.UNSET
+        )
+        return msgspec.msgpack.encode(table)
 
     @classmethod
     def decode(cls, record: bytes | None) -> Namespaces:
         """Decode the table; a missing record is an empty table. Raises BadRecord."""
         table = decode_record(record, _Table, "the namespace table")
-        return cls({}) if table is None else cls(table.namespaces, table.dropping)
+        return cls({}) if table is None else cls(table.namespaces, table.dropping, table.writes or ())
+
+
+async def build_next_namespaces(
+    txn: Transaction, namespaces: Mapping[str, Namespace], dropping: Sequence[str] | None = None
+) -> Namespaces:
+    """Return the table that replaces the stored one, with a note of what changes. dropping: None keeps it."""
+    table = await stored_namespaces(txn)
+    before, after = ({one.uuid: one for one in entries.values()} for entries in (table.by_path, namespaces))
+    writes = await note_write(txn, TABLE_PATH, table.writes, before, after)
+    return Namespaces(namespaces, table.dropping if dropping is None else dropping, writes)
 
 
 def canonical(namespace: str) -> str:

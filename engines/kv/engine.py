@@ -24,6 +24,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers.due_index import DUE
+from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
@@ -122,6 +123,12 @@ class KvEngine:
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
     inventory = INVENTORY
+    layout = Layout(
+        ObjectKind("secret", "meta/", ""),
+        ObjectKind("rotator", "rotators/"),
+        ObjectKind("configuration", "config"),
+        derived=("versions/", "accessed/", "purge/", "ends", "retained/"),
+    )
     merge_rules = MERGE_RULES
     creations = ROTATIONS
     attention = (

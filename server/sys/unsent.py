@@ -109,7 +109,7 @@ class UnsentPaths:
             if not self._replication.has_primary_data:
                 raise Unavailable(_NOT_COPIED)
             return Response(data=await self._changes.read_change(ctx.fields["path"], change_id, ctx.read_as_caller))
-        return Response(data=await self._changes.read_secret(ctx.fields["path"]))
+        return Response(data=await self._changes.read_secret(ctx.fields["path"], ctx.read_as_caller))
 
     async def _apply(self, ctx: ActionContext) -> Response:
         result = await self._run_apply(ctx, self._changes)

@@ -52,6 +52,13 @@ async def version_of(view: StorageView, path: str) -> RecordVersion:
     return RecordVersion(epochs[-1].id if epochs else "", revision)
 
 
+async def committed_revision(view: StorageView, path: str) -> int | None:
+    """Like `Transaction.committed_revision`. None also for a view that is not a transaction's."""
+    if not isinstance(view, View):
+        return None
+    return await transaction_of(view).committed_revision(f"{view.prefix}/{path}")
+
+
 async def read_without_retries(view: StorageView, reading: Awaitable[T]) -> T:
     """Await reads whose result stays correct if the records change meanwhile, so that the request is not repeated."""
     return await (transaction_of(view).unchecked(reading) if isinstance(view, View) else reading)

@@ -100,6 +100,11 @@ class Catalog:
                 catalog._areas[match[1], match[2] or "", match[3]].append(match[4] or "")
         return catalog
 
+    @property
+    def retained(self) -> Retained:
+        """The records that the changes consist of."""
+        return self._retained
+
     async def _load_retained(self, path: str) -> bytes | None:
         return self._retained.value(path)
 
@@ -238,7 +243,13 @@ class Catalog:
                 scope.everything[0] in self._namespaces.dropping or scope.shared(MOUNTS_NAME) in self._retained.entries
             )
         ]
-        for scope in (*deleted, *(scope for scope in scopes if scope.uuid in ours)):
+        may_have_changed = tables.may_have_changed(self._retained, self._namespaces.writes)
+        kept = [
+            scope
+            for scope in scopes
+            if scope.uuid in ours and (may_have_changed(scope.uuid) or scope.uuid not in self._present_tables)
+        ]
+        for scope in (*deleted, *kept):
             plan = partial(tables.plan_namespace, self._retained, scope, ours.get(scope.uuid))
             path = scope.path.removesuffix("/")
             parent, separator, own_name = path.rpartition("/")
@@ -246,11 +257,17 @@ class Catalog:
             yield self._change(f"sys/namespaces/{path}", "namespace", plan, identity=scope.uuid, lookup=lookup)
 
     def _of_mount_tables(self) -> Iterator[Change]:
+        """Yield the mounts that this cluster changed, and those that its unsent records need."""
+        written = {name.removeprefix("mount/") for _, _, name in self._areas}
         for namespace, table in self._retained_tables.items():
             scope, present = self._scope(namespace), self._present_tables.get(namespace, table)
             ours = {mount.uuid: path for path, mount in table.mounts.items()}
             disabled = {mount.uuid: path for path, mount in present.mounts.items() if mount.uuid not in ours}
+            may_have_changed = tables.may_have_changed(self._retained, table.writes)
             for uuid, path in (disabled | ours).items():
+                is_needed = uuid in written and uuid not in present.by_uuid
+                if not (may_have_changed(uuid) or is_needed):
+                    continue
                 api_path = f"sys/{path}" if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"
                 plan = partial(tables.plan_mount, self._retained, scope, table, uuid)
                 api_path = scope.path + api_path.removesuffix("/")

@@ -11,8 +11,10 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.plugin.internal.node_actions import ReadAsCaller
 from holdfast.core.plugin.names import paced
+from holdfast.core.recovery.unsent.catalog import UnsentSecret
 from holdfast.core.recovery.unsent.change import Change, Plan
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.request import Response
@@ -75,23 +77,39 @@ def _find_time(change: Change) -> datetime | None:
     return max((time for name in _TIME_FIELDS if isinstance(time := fields.get(name), datetime)), default=None)
 
 
-async def read_sides(change: Change, begin: Callable[[], Transaction], read: ReadAsCaller) -> dict[str, Any]:
-    """Return what a read of a change's object returns to the caller, at the primary and with the unsent records."""
-    if change.lookup is None:
-        unreadable = {"data": None, "error": "no API path returns these records"}
-        return {"primary": unreadable, "unsent": unreadable}
+async def open_unsent_state(retained: Retained, begin: Callable[[], Transaction]) -> Transaction:
+    """Return a transaction that reads the unsent records on top of the present state."""
     overlay = Overlay()
-    async for path, entry in paced(change.retained.entries.items()):
+    async for path, entry in paced(retained.entries.items()):
         txn = begin()
         if (value := entry.value) is None:
             txn.delete(path)
         else:
             txn.put(path, value)
         overlay.apply(txn.batch())
+    return overlay.on_top_of(begin())
+
+
+async def read_sides(change: Change, begin: Callable[[], Transaction], read: ReadAsCaller) -> dict[str, Any]:
+    """Return what a read of a change's object returns to the caller, at the primary and with the unsent records."""
+    if change.lookup is None:
+        unreadable = {"data": None, "error": "no API path returns these records"}
+        return {"primary": unreadable, "unsent": unreadable}
     return {
         "primary": await _read_side(read(change.lookup, None)),
-        "unsent": await _read_side(read(change.lookup, overlay.on_top_of(begin()))),
+        "unsent": await _read_side(read(change.lookup, await open_unsent_state(change.retained, begin))),
     }
+
+
+async def read_encrypted(
+    secret: UnsentSecret, retained: Retained, begin: Callable[[], Transaction], read: ReadAsCaller
+) -> dict[str, Any]:
+    """Return the newest version of a KV secret, decrypted with the unsent version of its transit key."""
+    name = secret.changed.path
+    version = (secret.changed.summary or {})["version"]
+    lookup = Lookup(f"{secret.path.removesuffix(name)}data/{name}", data={"version": str(version)})
+    response = await read(lookup, await open_unsent_state(retained, begin))
+    return {"data": (response.data or {})["data"], "version": version, "epoch": secret.epoch}
 
 
 async def _read_side(reading: Awaitable[Response]) -> dict[str, Any]:

@@ -21,8 +21,8 @@ from holdfast.core.recovery.restore.records import Declarations
 from holdfast.core.recovery.unsent.catalog import Catalog
 from holdfast.core.recovery.unsent.change import Change, Plan
 from holdfast.core.recovery.unsent.retained import open_retained
-from holdfast.core.recovery.unsent.rows import describe, read_sides
-from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotFound
+from holdfast.core.recovery.unsent.rows import describe, read_encrypted, read_sides
+from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 from holdfast.storage.batch import Batch
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import Keyring
@@ -139,13 +139,21 @@ class UnsentChanges:
                     return describe(change, plan) | await read_sides(change, self._begin, read)
         raise NotFound(_NO_SUCH_CHANGE)
 
-    async def read_secret(self, path: str) -> dict[str, Any]:
-        """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound."""
+    async def read_secret(self, path: str, read: ReadAsCaller | None = None) -> dict[str, Any]:
+        """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound.
+
+        read: decrypts a version that has a transit key, which needs the caller's own rights to the secret and the key.
+        """
         async with self._catalogs() as catalogs:
             for catalog in reversed(catalogs):
                 async for secret in catalog.secrets(self._begin()):
                     if secret.path == path and secret.changed.read is not None:
-                        return secret.changed.read() | {"epoch": secret.epoch}
+                        try:
+                            return secret.changed.read() | {"epoch": secret.epoch}
+                        except FailedPrecondition:
+                            if read is None:
+                                raise
+                        return await read_encrypted(secret, catalog.retained, self._begin, read)
         raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
 
     async def check_may_recover(self) -> None:

@@ -5,14 +5,16 @@ They are re-applied one entry at a time, so that the entries which the new prima
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 import msgspec
 
 from holdfast.core.mounts.purge_protection import PROTECTED, is_mount_protected, is_namespace_protected
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
-from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, stored_namespaces
+from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable, encode_next_table
+from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, build_next_namespaces, stored_namespaces
+from holdfast.core.recent_changes import TableWrite, find_changed
 from holdfast.core.recovery.unsent.change import MAYBE_CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan, add_once
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
@@ -34,6 +36,12 @@ def find_mount(table: MountTable, uuid: str) -> tuple[str, Mount] | None:
         ),
         None,
     )
+
+
+def may_have_changed(retained: Retained, writes: Sequence[TableWrite]) -> Callable[[str], bool]:
+    """Return a test of whether this cluster may have changed the entry with a UUID, given its table's notes."""
+    changed = None if retained.fork.gaps else find_changed(writes, retained.fork.after)
+    return lambda uuid: changed is None or uuid in changed
 
 
 async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: str, txn: Transaction) -> Plan | None:
@@ -74,7 +82,7 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
         if mount.records(scope) in dropping:
             plan.blocked = _BEING_REMOVED
         mounts[path] = mount
-    plan.put(scope.shared(MOUNTS_NAME), MountTable(mounts, dropping).encode())
+    plan.put(scope.shared(MOUNTS_NAME), await encode_next_table(txn, scope, mounts, dropping))
     if present is None:
         await add_once(plan, retained, f"{scope.shared(MOUNTS_NAME)}/{uuid}", txn)
     return plan
@@ -97,14 +105,14 @@ async def plan_namespace(retained: Retained, scope: Scope, ours: Namespace | Non
             plan.blocked = "it contains namespaces at the primary: delete them first"
         elif await is_namespace_protected(txn, scope):
             plan.blocked = PROTECTED
-        plan.put(TABLE_PATH, Namespaces(others, (*table.dropping, *scope.everything)).encode())
+        plan.put(TABLE_PATH, (await build_next_namespaces(txn, others, (*table.dropping, *scope.everything))).encode())
         return plan
     mounts = retained.value(scope.shared(MOUNTS_NAME))
     if mounts is not None and await txn.get(scope.shared(MOUNTS_NAME)) is None:
         plan = Plan("write", writes={scope.shared(MOUNTS_NAME): mounts})
     elif exists and present is not None and present.lock != ours.lock:
         plan = Plan("write", "it is locked in only one of the two clusters, or with another key")
-        plan.put(TABLE_PATH, Namespaces({**table.by_path, scope.path: ours}, table.dropping).encode())
+        plan.put(TABLE_PATH, (await build_next_namespaces(txn, {**table.by_path, scope.path: ours})).encode())
     else:
         return None
     if not exists:
@@ -130,4 +138,4 @@ async def _plan_creation(
         plan.blocked = _PATH_TAKEN
     elif scope.everything[0] in table.dropping:
         plan.blocked = _BEING_REMOVED
-    plan.put(TABLE_PATH, Namespaces({**table.by_path, scope.path: ours}, table.dropping).encode())
+    plan.put(TABLE_PATH, (await build_next_namespaces(txn, {**table.by_path, scope.path: ours})).encode())

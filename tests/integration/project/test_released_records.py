@@ -23,8 +23,13 @@ GATED: dict[str, str] = {
     "auth.approle.records:SecretId.creators": "`creators_of` returns them only at the level",
     "auth.gcp.configuration:Config.without_scheme": "an endpoint without a scheme requires the level",
     "core.identity.records:Alias.claimed_name": "`entity_of_login` sets it only at the level",
+    "core.identity.records:Entity.settings_revision": "`Directory` sets it only at the level",
+    "core.identity.records:Group.settings_revision": "`Directory` sets it only at the level",
     "core.leases.entries:LeaseEntry.entity_id": "`register` sets it only at the level",
+    "core.mounts.table:_Table.writes": "`note_write` returns them only at the level",
+    "core.namespaces.table:_Table.writes": "`note_write` returns them only at the level",
     "core.pipeline.response_codec:_EncodedResponse.doubt": "never stored: it is set after the commit, for a worker",
+    "core.recent_changes:TableWrite": "`note_write` returns them only at the level",
     "core.request:Login.claimed_name": "never stored: a login that awaits MFA is stored without it",
     "core.strict_requests.state:_Setting": "`sys/config/strict-requests` requires the level",
     "core.tokens.entries:TokenEntry.creators": "`creators_of` returns them only at the level",
@@ -32,6 +37,7 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "core.recovery.restore.undone:UndoneChange": "local/restore/undone-*/: the release lists no such folder",
     "core.removal.records:Progress": "local/removal-state/: it only says how far the leader has come",
     "core.removal.records:Removal": (
         "shared/core/person-removal/: the release enforces the disabled entity, and the job reads that entity again"
