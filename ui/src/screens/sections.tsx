@@ -33,6 +33,7 @@ import { Replication } from "./cluster/Replication";
 import { Snapshots } from "./cluster/Snapshots";
 import { Credentials } from "./credentials/Credentials";
 import { PrincipalList, PrincipalPage } from "./identity/Identity";
+import { RemovalPage } from "./identity/RemovalPage";
 import { Leases } from "./leases/Leases";
 import { MountList } from "./mounts/MountList";
 import { MountPage } from "./mounts/MountPage";
@@ -115,6 +116,10 @@ export const adminSections: Section[] = [
       {
         pattern: "/identity/entities/:id",
         component: ({ params: { id = "" } }) => <PrincipalPage kind="entity" id={id} />,
+      },
+      {
+        pattern: "/identity/entities/:id/removal",
+        component: ({ params: { id = "" } }) => <RemovalPage key={id} id={id} />,
       },
       {
         pattern: "/identity/groups/:id",

@@ -1,11 +1,12 @@
 /** Entities and groups, with their aliases and memberships. */
-import { Pencil, Plus, Trash2, Users } from "lucide";
+import { Pencil, Plus, Trash2, Users, UserX } from "lucide";
 import { useState } from "preact/hooks";
 import { api, isDenied } from "../../api/client";
 import { usePages } from "../../api/paging";
 import { useCapabilities, useQuery } from "../../api/query";
 import { href, Link, navigate } from "../../app/router";
 import {
+  Allowed,
   AllowedUnder,
   Async,
   Badge,
@@ -40,6 +41,7 @@ import {
   type Principal,
   type Summary,
 } from "./records";
+import { REMOVAL } from "./removal";
 
 const TABS = [
   { label: "Entities", to: KINDS.entity.screen },
@@ -161,6 +163,13 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
           Edit
         </Button>
       )}
+      {kind === "entity" && (
+        <Allowed path={`${REMOVAL}/preview`} needs={[["update"], ["sudo"]]}>
+          <LinkButton icon={UserX} to={`${screen}/${id}/removal`}>
+            Remove person
+          </LinkButton>
+        </Allowed>
+      )}
       {can(path, "delete") && (
         <ConfirmButton
           icon={Trash2}
@@ -171,7 +180,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
         >
           <p>
             {kind === "entity"
-              ? "Its aliases and MFA enrollments are deleted, and its tokens stop working."
+              ? "Its aliases and MFA enrollments are deleted, and its tokens stop working. The next login creates a new entity, so use Remove person to end someone's access."
               : "Its members lose its policies."}
           </p>
         </ConfirmButton>

@@ -1,0 +1,39 @@
+"""The removal of a person from their entity's page."""
+
+from playwright.sync_api import expect
+from support.clients.browser import Api, Ui
+
+CREATE = 'path "auth/token/create-orphan" { capabilities = ["update", "sudo"] }'
+
+
+def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, api: Api) -> None:
+    api.write("sys/policies/acl/leaver", {"policy": CREATE})
+    api.write("sys/auth/leavers", {"type": "userpass"})
+    api.write("auth/leavers/users/ann", {"password": "a-long-password", "token_policies": "leaver"})
+    login = api.request("POST", "auth/leavers/login/ann", {"password": "a-long-password"})["auth"]
+    with ui.running.client(token=login["client_token"]) as ann:
+        orphan = ann.logical.write("auth/token/create-orphan").auth["accessor"]
+
+    def accessors() -> set[str]:
+        return set(api.request("LIST", "auth/token/accessors")["data"]["keys"])
+
+    page = ui.open(f"/identity/entities/{login['entity_id']}")
+    ui.click("Remove person")
+    expect(page.get_by_role("table", name="What they hold")).to_contain_text("auth/leavers/login/ann")
+    expect(page.get_by_role("table", name="What they created")).to_contain_text(orphan)
+    ui.check("removal-preview")
+    assert {login["accessor"], orphan} <= accessors()
+
+    ui.click("Remove")
+    ui.click("Remove")
+    ui.expect_text("The removal is complete")
+    ui.expect_text("No token, lease or subscription was found")
+    ui.check("removal")
+    assert {login["accessor"], orphan} & accessors() == {orphan}
+
+    ui.click("Remove")
+    page.get_by_label("Also revoke what they created").check()
+    ui.click("Remove")
+    ui.expect_text("Created objects")
+    ui.expect_text("Nothing was found")
+    assert orphan not in accessors()
