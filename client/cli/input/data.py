@@ -20,6 +20,8 @@ _SENSITIVE_KEY = re.compile(
     r"pass(word|wd|phrase|code)?|pwd|secret|token|private|credential|api.?key|access.?key|encryption.?key|\bkey\b|\bpin\b",
     re.IGNORECASE,
 )
+_SETTING_KEY = re.compile(r"_(ttl|period|type|policy|policies|num_uses|bound_cidrs)$")
+"""Keys such as `token_ttl`, whose values are not secret."""
 
 
 @dataclass(frozen=True)
@@ -76,7 +78,7 @@ def parse_data(
             if not equals or not key:
                 raise LocalError("invalid data argument. Use key=value, key=@file, key=- or @file.json.", field="data")
             literal, text = _value(key, value, read_input)
-            if literal and text and _SENSITIVE_KEY.search(key):
+            if literal and text and _SENSITIVE_KEY.search(key) and not _SETTING_KEY.search(key):
                 exposed.append(key)
             if text.startswith(MARK):
                 marked.append(key)
