@@ -13,7 +13,7 @@ import msgspec
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.engine import FULL_LIMIT_MAX
-from holdfast.core.audit_search.messages import SUCCESS, Filter, Gap, Group, Query, Result
+from holdfast.core.audit_search.messages import SUCCESS, Entry, Filter, Gap, Group, Query, Result, shift
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
@@ -44,6 +44,8 @@ _CERTIFICATES: Mapping[str, str] = {
 """By mount type: the paths whose write returns a certificate."""
 
 _CORE_PATHS = ("sys/", "auth/", "identity/", "cubbyhole/")
+
+_TOKEN_CREATION = "auth/token/create"  # noqa: S105  (a path)
 
 _GROUPING = ("namespace", "path", "operation")
 
@@ -99,10 +101,13 @@ class ExposureSearch:
         certificates = [
             item.describe() | {"serial_numbers": await self._find_serial_numbers(item)} for item in issued[:ITEMS_MAX]
         ]
+        created_tokens = any(item.group.key[1].startswith(_TOKEN_CREATION) for item in items)
+        batch_tokens = await self._find_orphan_batch_tokens() if created_tokens else []
         is_truncated = self._is_truncated or max(len(secrets), len(issued)) > ITEMS_MAX
         return {
             "secrets_read": secrets[:ITEMS_MAX] if self._is_searched else None,
             "certificates": certificates if self._is_searched else None,
+            "orphan_batch_tokens": batch_tokens if self._is_searched else None,
             "audit": {
                 "start": self._start,
                 "end": self._end,
@@ -141,8 +146,8 @@ class ExposureSearch:
         """Return a path's latest X.509 certificates. The log has only hashes, so the mount must have stored them."""
         if item.scope is None or item.mount is None or item.mount.type != "pki":
             return []
-        results = await self._search_each_id(Filter(path=item.group.key[1]), full=True, limit=FULL_LIMIT_MAX)
-        logged = {_logged_serial_number(entry.line) for result in results for entry in result.entries}
+        responses = await self._read_responses(item.group.key[1])
+        logged = {str(_member(response, "data").get("serial_number")) for _, response in responses}
         hasher = await self._txn.parsed(KEY_PATH, Hasher.load)
         found = []
         async for name in scan(self._txn, f"{item.mount.records(item.scope)}/certs"):
@@ -153,6 +158,31 @@ class ExposureSearch:
             if serial_number in logged or hasher.hash(serial_number) in logged:
                 found.append(serial_number)
         return sorted(found)
+
+    async def _find_orphan_batch_tokens(self) -> list[dict[str, Any]]:
+        """Return the batch tokens that may still work without the entity. Nothing but the log records them."""
+        hasher = await self._txn.parsed(KEY_PATH, Hasher.load)
+        found = []
+        for entry, response in await self._read_responses(f"{_TOKEN_CREATION}*"):
+            # Vault's format has the TTL, but not `orphan`. Holdfast's nests `auth`, and hashes its values.
+            auth = _member(response, "auth") or _member(_member(response, "data"), "auth")
+            is_orphan = auth.get("orphan", auth.get("entity_id") not in self._person.entity_ids)
+            if auth.get("token_type") not in ("batch", hasher.hash("batch")) or not is_orphan:
+                continue
+            ttl_s = auth.get("token_ttl")
+            expires = shift(entry.time, ttl_s) if isinstance(ttl_s, int) else None
+            if expires is None or expires > self._end:
+                found.append(
+                    {"path": entry.namespace + entry.path, "creation_time": entry.time, "expire_time": expires}
+                )
+        return found
+
+    async def _read_responses(self, path: str) -> list[tuple[Entry, Mapping[str, Any]]]:
+        """Return the person's latest requests to a path, each with its logged response."""
+        results = await self._search_each_id(Filter(path=path), full=True, limit=FULL_LIMIT_MAX + 1)
+        self._is_truncated |= any(len(result.entries) > FULL_LIMIT_MAX for result in results)
+        entries = (entry for result in results for entry in result.entries)
+        return [(entry, _member(msgspec.json.decode(entry.line or b"{}"), "response")) for entry in entries]
 
 
 def _is_static_secret(item: _Item) -> bool:
@@ -174,6 +204,7 @@ def _is_certificate(item: _Item) -> bool:
     return re.match(_CERTIFICATES.get(item.mount.type, _NOTHING), path.removeprefix(item.mount_path)) is not None
 
 
-def _logged_serial_number(line: bytes) -> str:
-    data = msgspec.json.decode(line).get("response", {}).get("data") if line else None
-    return str(data.get("serial_number", "")) if isinstance(data, dict) else ""
+def _member(logged: Mapping[str, Any], name: str) -> Mapping[str, Any]:
+    """Return an object of a log line. It is empty if it is missing, or was replaced by one hash."""
+    value = logged.get(name)
+    return value if isinstance(value, dict) else {}

@@ -243,12 +243,11 @@ def test_single_sign_on_grants_the_group_policy_until_removal(recipe: Recipe, ro
     token = stored_token(recipe)
     assert status(running, token) == 200
     accessor = root.logical.write("auth/token/lookup", {"token": token}).data["accessor"]
-    removal, search = Recipe("remove-a-user", recipe.shell), Recipe("revoke-remaining-tokens", recipe.shell)
-    removal.replacements["sys/auth/userpass"] = search.replacements["sys/auth/userpass"] = "sys/auth/oidc"
-    recipe.shell.run("".join(removal.block("disabled=true").splitlines(keepends=True)[:3]))
-    search.run("trace()", "tee held.txt")
+    removal = Recipe("remove-a-user", recipe.shell)
+    removal.replacements["ann@example.com"] = "ann"
+    assert accessor in removal.run("-dry-run")
     assert status(running, token) == 403
-    assert (home / "held.txt").read_text().split() == ["/", accessor]
+    assert accessor not in root.logical.list("auth/token/accessors").data["keys"]
 
 
 @page("add-a-user")
@@ -286,18 +285,22 @@ def test_removed_user_keeps_no_token_and_no_database_user(recipe: Recipe, root: 
         )
         tokens = [session, *(token["client_token"] for token in (child, batch, orphan))]
         assert {status(running, token) for token in tokens} == {200}
-        recipe.run("disabled=true")
-        output = Recipe("revoke-remaining-tokens", recipe.shell).run("trace()", "tee held.txt", "token revoke")
-        eventually(lambda: not server.users(), "the database user is dropped")
+        entity = root.logical.write("auth/token/lookup", {"token": session}).data["entity_id"]
+        root.logical.write(f"identity/entity/id/{entity}", {"metadata": {"email": "ann@example.com"}})
+        output = recipe.run("-dry-run")
+        assert not server.users()
+        assert orphan["accessor"] in output
+        assert [status(running, token) for token in tokens] == [403, 403, 403, 200]
+        recipe.run_at_prompt("-revoke-created", "yes", prompt="to continue: ")
         root.logical.delete("sys/mounts/database")
     assert SECRET in output
-    assert "batch_token" not in output
+    assert "Orphan batch tokens" not in output
     assert {status(running, token) for token in tokens} == {403}
     assert status(running, "", "auth/userpass/login/ann", "POST", {"password": PASSWORD}) in (400, 403)
     assert status(running, colleague) == 200
 
 
-@page("revoke-remaining-tokens")
+@page("remove-a-user")
 @pytest.mark.exhaustive
 def test_removal_ends_batch_tokens_and_what_orphans_created(recipe: Recipe, root: Client, running: Running) -> None:
     def create(parent: str, **options: object) -> Mapping[str, Any]:
@@ -315,33 +318,37 @@ def test_removal_ends_batch_tokens_and_what_orphans_created(recipe: Recipe, root
     wrapped = recipe.shell.run(f"HOLDFAST_TOKEN={session} {wrap}").strip()
     first = root.logical.write("sys/wrapping/unwrap", {"token": wrapped}).auth["client_token"]
     second = create(first, no_parent=True)
-    batch = create(second["client_token"], no_parent=True, type="batch")["client_token"]
+    batches = [create(one, no_parent=True, type="batch")["client_token"] for one in (session, second["client_token"])]
     with running.client(token=second["client_token"]) as client:
         key = client.logical.write("auth/token/access-key/keys").data
         client.kv.put("shop/only-by-an-orphan", {"a": "b"})
     root.logical.write("sys/namespaces/team")
     with running.client(token=session) as client:
         nested = client.logical.write("team/auth/token/create-orphan", {"policies": ["default"]}).auth
-    root.logical.write("auth/token/revoke", {"token": first})  # only the audit log still links the others to ann
-    assert {status(running, token) for token in (batch_login, second["client_token"], batch)} == {200}
+    root.logical.write("auth/token/revoke", {"token": first})  # the others must not depend on it to be found
+    assert {status(running, token) for token in (batch_login, second["client_token"], *batches)} == {200}
 
-    Recipe("remove-a-user", recipe.shell).run("disabled=true")
-    output = recipe.run("trace()", "tee held.txt", "token revoke")
-    assert "secret/data/shop/only-by-an-orphan" in output
-    held = {f"/ {second['accessor']}", f"/ {key['accessor']}", f"/team/ {nested['accessor']}"}
-    assert set((recipe.shell.home / "held.txt").read_text().splitlines()) == held
+    recipe.replacements["ann@example.com"] = "ann"
+    output = recipe.run("-dry-run")
+    assert all(created["accessor"] in output for created in (second, key, nested))
+    (analyze,) = re.findall(r"`(holdfast token analyze .*?)`", (RECIPES / "remove-a-user.md").read_text())
+    activity = recipe.shell.run(analyze.replace("ACCESSOR", second["accessor"]))
+    assert "secret/data/shop/only-by-an-orphan" in activity
+    assert "auth/token/create" in activity
+    output = recipe.run("-revoke-created")
+    assert key["accessor"] not in root.logical.list("auth/token/accessors").data["keys"]
     assert status(running, nested["client_token"], "team/auth/token/lookup-self") == 403
-    assert [status(running, token) for token in (batch_login, second["client_token"], batch)] == [403, 403, 200]
-    assert output.count("batch_token") == 1
+    assert [status(running, token) for token in (batch_login, second["client_token"], *batches)] == [403, 403, 200, 200]
+    assert "Orphan batch tokens" in output
 
-    (rotate,) = re.findall(r"`(holdfast operator rekey .*?)`", (RECIPES / "revoke-remaining-tokens.md").read_text())
+    (rotate,) = re.findall(r"`(holdfast operator rekey .*?)`", (RECIPES / "remove-a-user.md").read_text())
     recipe.shell.run(rotate)
     nonce = root.keys.rekey_status().nonce
     *_, new = [root.keys.rekey_update(share, nonce) for share in running.shares[:3]]
     for share in new.shares[:3]:
         root.keys.rekey_verify(share, new.verification_nonce)
     running.shares = new.shares
-    assert [status(running, token) for token in (batch, unrelated)] == [403, 200]
+    assert [status(running, token) for token in (*batches, unrelated)] == [403, 403, 200]
 
 
 def create_root_token(root: Client) -> Mapping[str, Any]:

@@ -65,6 +65,7 @@ def format_remains(preview: _Data, *, revokes_created: bool = False) -> str:
     """Format what a person created and may have copied, and what cannot be known."""
     sections = [
         _format_created(preview, revokes_created=revokes_created),
+        _format_batch_tokens(preview),
         _format_secrets(preview),
         _format_certificates(preview),
         "\n".join(f"Not known: {doubt}." for doubt in _list_doubts(preview)),
@@ -132,6 +133,19 @@ def _format_created(preview: _Data, *, revokes_created: bool) -> str:
     )
     rows = [[one["kind"].replace("_", " "), one["path"], one["accessor"], _expiry(one)] for one in preview["created"]]
     return f"Created by them. These {advice}:\n" + log_table(["Kind", "Path", "Accessor", "Expires"], rows)
+
+
+def _format_batch_tokens(preview: _Data) -> str:
+    if not (tokens := preview["orphan_batch_tokens"]):
+        return ""
+    rows = [
+        [one["path"], short_time(one["creation_time"]), _expiry(one) if one["expire_time"] else "unknown"]
+        for one in tokens
+    ]
+    return (
+        "Orphan batch tokens that they created. These work until they expire, unless you end all batch tokens with"
+        " `holdfast operator rekey -init -rotate-root-key`:\n" + log_table(["Path", "Created", "Expires"], rows)
+    )
 
 
 def _format_secrets(preview: _Data) -> str:
