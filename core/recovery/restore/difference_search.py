@@ -17,6 +17,7 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, MergeRule, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.recovery.markers import ADOPTED, MERGED, list_disabled, load_disabled
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.core.recovery.merge.planning import MergePlan, plan_merge
 from holdfast.core.recovery.restore.changes import Changes
@@ -25,8 +26,7 @@ from holdfast.core.recovery.restore.differences import REPLACED, TOKEN_STORE, Di
 from holdfast.core.recovery.restore.lineage import Order
 from holdfast.core.recovery.restore.past import Past
 from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
-from holdfast.core.recovery.restore.repeated_deletions import DISABLED, RepeatedDeletion
-from holdfast.core.recovery.restore.rewound import ADOPTED, MERGED, REWOUND
+from holdfast.core.recovery.restore.rewound import REWOUND
 from holdfast.core.recovery.restore.rotation_holds import HELD, encode_hold, hold_path
 from holdfast.core.recovery.restore.undone import UNDONE_FOLDERS
 from holdfast.core.tokens import entries, revoked_prefixes, store
@@ -103,7 +103,7 @@ class DifferenceSearch:
         async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DIFFERENCES}"):
             with self.tolerating_errors():
                 await self._load_earlier(digest)
-        async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DISABLED}"):
+        async for digest in list_disabled(self.replaced.begin()):
             with self.tolerating_errors():
                 await self._load_deletion(digest)
         mounts = {prefix: found[0][0].mount for (prefix, _), found in self._earlier.items()}
@@ -125,7 +125,7 @@ class DifferenceSearch:
 
     async def _load_deletion(self, digest: str) -> None:
         txn = self.replaced.begin()
-        deletion = await records.find(txn, f"{PREFIX}/{DISABLED}/{digest}", RepeatedDeletion)
+        deletion = await load_disabled(txn, digest)
         if deletion is None or await txn.get(f"{PREFIX}/{DIFFERENCES}/{digest}"):  # an open difference has it
             return
         difference = deletion.difference

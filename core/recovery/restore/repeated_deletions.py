@@ -8,8 +8,7 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Step
-from holdfast.core.recovery.markers import DISABLED as DISABLED
-from holdfast.core.recovery.markers import RepeatedDeletion as RepeatedDeletion
+from holdfast.core.recovery.markers import RepeatedDeletion
 from holdfast.core.recovery.merge.planning import MergePlan
 from holdfast.core.recovery.restore.differences import Difference
 
