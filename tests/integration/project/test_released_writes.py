@@ -19,7 +19,10 @@ EXEMPT: dict[Parameter, str] = {}
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
 
-ACTIONS: dict[Parameter, dict[str, object]] = {}
+ACTIONS: dict[Parameter, dict[str, object]] = {
+    Parameter("sys/replication/dr/unsent", "detailed"): {"detailed": True},
+    Parameter("sys/replication/dr/unsent", "id"): {"id": "0" * 12},
+}
 """A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
 
 _SUBSCRIPTION = {

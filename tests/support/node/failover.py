@@ -12,6 +12,7 @@ from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.azure.engine import AzureMethod
 from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.ldap import LdapMethod
+from holdfast.auth.userpass import UserpassMethod
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
@@ -99,7 +100,7 @@ class Failover:
             random_bytes=secrets.token_bytes,
             plugins=Declarations(
                 {engine.type: engine for engine in (KvEngine(), *self.paris.engines)},
-                {method.type: method for method in (ApproleMethod(), *create_methods())},
+                {method.type: method for method in (ApproleMethod(), UserpassMethod(), *create_methods())},
             ),
         )
 
