@@ -22,7 +22,7 @@ from holdfast.cluster.peer.tls import fingerprints
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.records import Mode, ReplicationState, Role, Site
+from holdfast.cluster.replication.records import Mode, ReplicationState, Site
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
@@ -38,6 +38,7 @@ DIAL_S = 3.0
 REDIAL_AFTER_S = 0.5
 """A secondary's followers trust a new primary a moment later than their leader does."""
 CHECK_S = 10.0
+CONNECTED_POLL_S = 0.05
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -89,12 +90,10 @@ class Reachability(ReplicationStateWriter):
         network.serve_remote(MOVED, self._on_moved)
 
     async def step(self) -> float:
-        """On the leader: repeat a secondary's check, and tell a promoted cluster's silent secondaries its addresses."""
-        current = self._state_tracker.current
-        if current is not None and self._raft.leader_term():
-            if self._checked != self._subject() or self._unreachable or self._runtime.monotonic() >= self._due_s:
-                await self.check()
-            await self._send_addresses(current)
+        """On a secondary's leader: repeat the check when it is due, has failed, or no longer applies."""
+        is_due = self._checked != self._subject() or self._unreachable or self._runtime.monotonic() >= self._due_s
+        if is_due and self._raft.leader_term():
+            await self.check()
         return STEP_S
 
     @asynccontextmanager
@@ -126,14 +125,14 @@ class Reachability(ReplicationStateWriter):
     async def check(self) -> None:
         """Have the primary dial this secondary's running nodes. If it does not respond, keep the last result."""
         following, subject = self._state_tracker.following, self._subject()
-        if following is None or following.primary is None:
+        if following is None or following.primary is None or following.promoting:
             return
         running = {peer.member.node_id for peer in self._raft.status().peers if peer.connected}
         nodes = {node_id: address for node_id, address in self._site().nodes.items() if node_id in running}
         request = CallBack(following.secondary_id, nodes)
         with suppress(TimeoutError):
             async with asyncio.timeout(CHECK_S):
-                unreachable = await self._ask_primary(following.primary, request)
+                unreachable = await self._ask_primary(request)
             if unreachable is not None:
                 if unreachable and unreachable != self.unreachable:
                     _log.warning("replication_secondary_unreachable", nodes=dict(unreachable))
@@ -146,16 +145,16 @@ class Reachability(ReplicationStateWriter):
             return None
         return following.primary.cluster_id, self._site().nodes
 
-    async def _ask_primary(self, primary: Site, request: CallBack) -> Mapping[str, str] | None:
-        async with self._connect(primary) as remote:
-            for node in remote.nodes:
-                try:
-                    response = await remote.send_to_node(node, CALL_BACK, request, CalledBack, timeout_s=CHECK_S)
-                except PrimaryError as trouble:
-                    if isinstance(trouble.error, Unimplemented):  # its release cannot call back
-                        return {}
-                else:
-                    return response.unreachable
+    async def _ask_primary(self, request: CallBack) -> Mapping[str, str] | None:
+        """Ask over the receiver's connection: a node accepts one session from each caller, and would end that one."""
+        while (remote := self._receiver.primary) is None:  # noqa: ASYNC110 - a moment after an activation
+            await asyncio.sleep(CONNECTED_POLL_S)
+        for node in remote.leader_first:
+            try:
+                return (await remote.send_to_node(node, CALL_BACK, request, CalledBack, timeout_s=CHECK_S)).unreachable
+            except PrimaryError as trouble:
+                if isinstance(trouble.error, Unimplemented):  # its release cannot call back
+                    return {}
         return None
 
     async def _on_call_back(self, caller: str, payload: bytes) -> bytes:
@@ -198,10 +197,16 @@ class Reachability(ReplicationStateWriter):
         primary = self._secondary(mode)[1].primary
         if primary is None:
             raise FailedPrecondition("this secondary has no primary: send a secondary token instead of addresses")
-        pairs = [(node_id, address) for address in addresses for node_id in primary.nodes]
-        found = await asyncio.gather(*(self._identify((primary,), *pair) for pair in pairs))
-        for (node_id, address), site in zip(pairs, found, strict=True):
-            if site is not None and site.nodes.get(node_id) == address:
+
+        async def identify(address: str) -> Site | None:
+            for node_id in primary.nodes:  # in turn, because a second session to a node ends the first
+                if (site := await self._identify((primary,), node_id, address)) is not None:
+                    return site
+            return None
+
+        found = await asyncio.gather(*map(identify, dict.fromkeys(addresses)))
+        for site in found:
+            if site is not None and not set(addresses).isdisjoint(site.nodes.values()):
                 return await self._store_primary_nodes(mode, site)
         advertised = sorted({address for site in found if site is not None for address in site.nodes.values()})
         if advertised:
@@ -225,8 +230,9 @@ class Reachability(ReplicationStateWriter):
         _log.warning("replication_primary_moved", nodes=dict(site.nodes))
         return await self._store(current.with_following(replace(following, primary=replace(primary, nodes=site.nodes))))
 
-    async def _send_addresses(self, current: ReplicationState) -> None:
-        if current.role is not Role.PRIMARY or len(current.epochs) < 2:
+    async def send_addresses(self, current: ReplicationState) -> None:
+        """On a promoted cluster's leader: tell its addresses to the secondaries that have never reported to it."""
+        if len(current.epochs) < 2:
             return
         message = Moved(self._site(), current.epoch.id)
 

@@ -404,6 +404,7 @@ class Replication:
                 and entry.id not in (*reporting, *replication_state.announce_to)
             )
             await asyncio.gather(*(self._send_announcement(replication_state, entry) for entry in silent))
+            await self.reachability.send_addresses(replication_state)
         return REMINDED_EVERY_S
 
     async def _send_announcement(self, replication_state: ReplicationState, target: Secondary) -> bool:
