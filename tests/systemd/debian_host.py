@@ -1,10 +1,13 @@
 """A host with its own Debian and systemd, in a contained machine."""
 
+import ctypes
 import os
 import re
 import shlex
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 
@@ -20,6 +23,10 @@ def share(machine: Machine, files: dict[str, Path]) -> None:
         shutil.copyfile(file, machine.share / name)
 
 
+def _enter_namespace(descriptor: int) -> None:
+    assert ctypes.CDLL(None, use_errno=True).setns(descriptor, 0) == 0, os.strerror(ctypes.get_errno())
+
+
 class DebianHost:
     """Boots a fresh host at 10.0.0.NUMBER, with the package in its administrator's home directory."""
 
@@ -28,7 +35,7 @@ class DebianHost:
         self._machine = machine
         self._number = number
         self._root = f"/hosts/{self.address}"
-        self._keys: list[str] = []
+        self.keys: list[str] = []
         self.token = ""
         machine.run(f"mkdir -p {self._root}; tar -xf /share/root.tar -C {self._root} --exclude './dev/*'")
         self._boot()
@@ -50,22 +57,23 @@ class DebianHost:
         ):
             while chunk := shell.stdout.read1():
                 output += chunk.decode(errors="replace")
-                if answer := self._answer(output):
+                if answer := self.answer(output):
                     keys.write(f"{answer}\n".encode())
         if shell.returncode:
             raise CommandError(f"{script}\nexited with {shell.returncode}:\n{output[-4000:]}")
         return output
 
-    def _answer(self, output: str) -> str:
+    def answer(self, output: str) -> str:
+        """Return the answer to the prompt that ends a script's output so far, or "" if there is none."""
         if token := re.search(r"Initial Root Token: (\S+)\n", output):
             self.token = token[1]
-            self._keys = re.findall(r"Unseal Key \d: (\S+)", output)
+            self.keys = re.findall(r"Unseal Key \d: (\S+)", output)
         if output.endswith("[Y/n] "):
             return "y"
         if output.endswith("Token (will be hidden): "):
             return self.token
-        if output.endswith("(will be hidden): "):
-            return self._keys[output.count("Key (will be hidden): ") % len(self._keys)]
+        if output.endswith("Key (will be hidden): "):
+            return self.keys[output.count("Key (will be hidden): ") % len(self.keys)]
         return ""
 
     def command(self, script: str) -> str:
@@ -74,6 +82,20 @@ class DebianHost:
         user = "/usr/bin/setpriv --reuid=admin --regid=admin --init-groups --reset-env"
         shell = f"env -C /home/admin LANG=C.UTF-8 bash -e -o pipefail -c {shlex.quote(script)}"
         return f"{enter} {user} {shell}"
+
+    @contextmanager
+    def network(self) -> Iterator[None]:
+        """Move this thread, and the threads and processes that it starts, to the host's network."""
+        pid = self._machine.run(f"cat {self._root}.pid")
+        with (
+            Path("/proc/thread-self/ns/net").open("rb") as original,
+            Path(f"/proc/{self._machine.pid}/root/proc/{pid}/ns/net").open("rb") as target,
+        ):
+            _enter_namespace(target.fileno())
+            try:
+                yield
+            finally:
+                _enter_namespace(original.fileno())
 
     def reboot(self) -> None:
         """Run `reboot`, which ends a container, and boot the host again."""

@@ -1,18 +1,17 @@
 """The Debian package on fresh hosts: the single node's tutorial, and each procedure of the package's page."""
 
 import re
-from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 import pytest
-from support.contained.machine import CommandError, Machine, contained_machine
+from support.contained.machine import CommandError, Machine
 from support.manual.tutorial_steps import check_output, steps
 from support.processes.running import eventually_passes
-from support.pytest_plugins.prerequisites import ROOT, require
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast import __version__
-from systemd.debian_files import NEXT_UI, NEXT_VERSION, build_next_package, build_package, build_root
+from systemd.debian_files import NEXT_UI, NEXT_VERSION, build_next_package
 from systemd.debian_host import DebianHost, share
 
 INSTALL = "sudo apt-get install -y ./holdfast_OLD.deb"
@@ -24,28 +23,6 @@ AUDIT_LOG = "/var/log/holdfast/default-audit-node-1.log"
 MEMBERS_EVENT = '"event": "members"'
 CURL = "curl -fsS --cacert /etc/holdfast/tls/ca.crt https://127.0.0.1:8200"
 KEPT_FILES = "sudo find /etc/holdfast /var/backups/holdfast -type f -exec sha256sum {} + | sort; id holdfast"
-
-
-@pytest.fixture(scope="module")
-def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    for name in ("root", "debootstrap", "dpkg-shlibdeps"):
-        require(name)
-    return build_package(tmp_path_factory.mktemp("package"))
-
-
-@pytest.fixture
-def machine(package: Path) -> Iterator[Machine]:
-    root = build_root(package)
-    with contained_machine() as machine:
-        share(machine, {"root.tar": root, "holdfast.deb": package})
-        yield machine
-
-
-@pytest.fixture
-def host(machine: Machine) -> Iterator[DebianHost]:
-    host = DebianHost(machine, 1)
-    yield host
-    print(host.run("sudo journalctl -u holdfast -n 40 -o cat"))  # pytest shows this after a failure
 
 
 def page_commands(heading: str) -> list[str]:
@@ -117,10 +94,8 @@ def test_tutorial_from_installation_to_three_nodes(machine: Machine, host: Debia
             check(host, code, expected)
 
     host.run("sudo systemctl stop holdfast")
-    others = "-address=10.0.0.2:8200,10.0.0.3:8200 -ca-cert=/etc/holdfast/tls/ca.crt"
-    check_eventually(
-        host, f"HOLDFAST_TOKEN={host.token} holdfast kv get {others} -field=greeting secret/hello", "world"
-    )
+    host.run("holdfast context set local -address=10.0.0.2:8200,10.0.0.3:8200 -ca-cert=/etc/holdfast/tls/ca.crt")
+    check_eventually(host, "holdfast login; holdfast kv get -field=greeting secret/hello", "…world")
 
 
 def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, package: Path, tmp_path: Path) -> None:
