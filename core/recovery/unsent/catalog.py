@@ -39,6 +39,7 @@ from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwor
 from holdfast.core.recovery.unsent.objects import group_by_object
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.transit_keys import TransitKeys
+from holdfast.core.removal import records as removals
 from holdfast.core.request import Operation
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
@@ -449,8 +450,8 @@ class Catalog:
             yield self._change(scope.path + group, kind, plan, identity=area, lookup=lookup)
 
 
-_NOT_CHANGES = (APPLIED, notifications.OUTBOX_NAME, "versions")
-"""The markers, the queued notifications and the nodes' versions."""
+_NOT_CHANGES = (APPLIED, notifications.OUTBOX_NAME, removals.STATE_NAME, "versions")
+"""The markers, the queued notifications, each cluster's progress with removals, and the nodes' versions."""
 
 _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
     "identity": ("identity", "identity/", (ENTITIES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS, MFA_SETTINGS)),
@@ -467,6 +468,7 @@ _OF_TOKENS = {
 
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),
+    removals.REMOVALS_NAME: ("identity", "sys/person-removal/{first}"),
     "password-policy": ("policy", "sys/policies/password/{path}"),
     "access-keys": ("system", "auth/token/access-key/"),
     "namespace": ("system", "sys/namespaces/{first}"),
