@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.manual.administrator import administrator
+from support.manual.logins import ADMINISTRATOR
 from support.processes.running import configured, running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
@@ -23,7 +24,7 @@ BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)
 def test_operator_page_examples_succeed(tmp_path: Path) -> None:
     marked = {page.stem for page in DOCS.rglob("*.md") if BLOCK.search(page.read_text())}
     assert marked == set(PAGES)
-    (tmp_path / "admin.hcl").write_text('path "*" { capabilities = ["read", "list"] }\n')
+    (tmp_path / "admin.hcl").write_text(ADMINISTRATOR["admin"])
     strict = configured(strict_rules=True, strict_requests=True)
     with running_cluster(1, strict) as running, administrator(running) as token:
         environment = os.environ | {
