@@ -264,6 +264,14 @@ def _removals_first(changes: Sequence[Mapping[str, Any]]) -> list[Mapping[str, A
     return sorted(changes, key=lambda change: (change["action"] == "write", change["path"]))
 
 
+def _format_time(change: Mapping[str, Any]) -> str:
+    """Format the time of a change in whole seconds or, if it is unknown, its best bound."""
+    for field, prefix in (("time", ""), ("not_before", "after "), ("not_after", "by ")):
+        if time := change.get(field):
+            return f"{prefix}{time.partition('.')[0].removesuffix('Z')}Z"
+    return ""
+
+
 def _table(changes: Sequence[Mapping[str, Any]]) -> str:
     rows: list[dict[str, str]] = []
     for change in changes:
@@ -273,7 +281,7 @@ def _table(changes: Sequence[Mapping[str, Any]]) -> str:
                 "Kind": change["kind"],
                 "Action": change["action"],
                 "Name": change.get("name", ""),
-                "Time": change.get("time") or (f"after {change['not_before']}" if change.get("not_before") else ""),
+                "Time": _format_time(change),
                 "ID": change.get("id", ""),
                 "Status": f"{change['status']}: {change['reason']}" if change["reason"] else change["status"],
             }

@@ -155,8 +155,10 @@ class MergedArea:
             plan.marker, conflict = await self._markers.check_object(main, plan.writes, txn)
             plan.conflict = plan.conflict or conflict
         if main in plan.writes and group.owner is not None:
-            plan.action = "delete" if plan.writes[main] is None else "write"
             plan.records = {}
+            if plan.writes[main] is None:
+                plan.action = "delete"
+                plan.conflict = "it still exists at the primary, which may have changed it since"
         return plan
 
     async def check_decrypts(self, name: str, data: bytes, txn: Transaction, pages: Sequence[Page] | None) -> None:

@@ -42,6 +42,8 @@ class Retained:
     fork: Fork
     digest: bytes = b""
     """Tells it from other data that was retained at the same fork."""
+    at_ms: int = 0
+    """When it was retained."""
     entries: dict[str, Entry] = field(default_factory=dict, repr=False)
     created: set[bytes] = field(default_factory=set, repr=False)
     """The keys of the records that are known not to have existed at the fork."""
@@ -92,7 +94,9 @@ async def open_retained(
             if part.keyring not in barriers:
                 barriers[part.keyring] = Barrier(open_keyring(part.keyring), bytes)
             barrier, fork = barriers[part.keyring], part.fork or _UNKNOWN_FORK
-            retained = by_fork.setdefault((part.epoch, fork, part.digest), Retained(part.epoch, fork, part.digest))
+            retained = by_fork.setdefault(
+                (part.epoch, fork, part.digest), Retained(part.epoch, fork, part.digest, part.at_ms)
+            )
             retained.created.update(part.created)
             entries = retained.entries
             for key, stored in part.records:

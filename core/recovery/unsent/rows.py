@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339, rfc3339_of
 from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.plugin.internal.node_actions import ReadAsCaller
 from holdfast.core.plugin.names import paced
@@ -31,7 +31,7 @@ from holdfast.storage.transaction import Transaction
 
 RECORDS_SHOWN_MAX = 100
 
-_TIME_FIELDS = ("created", "issued", "updated", "renewed")
+_TIME_FIELDS = ("created", "issued", "updated", "renewed", "rotated")
 _OF_ONE_SIDE = (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented)
 
 
@@ -57,6 +57,7 @@ def describe(change: Change, plan: Plan) -> dict[str, Any]:
         "name": change.name,
         "time": rfc3339(time) if time and is_of_this_change else None,
         "not_before": synced and rfc3339(synced),
+        "not_after": rfc3339_of(change.retained.at_ms / 1000 or None),
     }
 
 
@@ -74,7 +75,9 @@ def _find_time(change: Change) -> datetime | None:
         fields = msgspec.msgpack.decode(change.retained.value(change.record) or b"")
     if not isinstance(fields, dict):
         return None
-    return max((time for name in _TIME_FIELDS if isinstance(time := fields.get(name), datetime)), default=None)
+    times = [fields.get(name) for name in _TIME_FIELDS]
+    times = [datetime.fromtimestamp(time, UTC) if isinstance(time, float) and time > 0 else time for time in times]
+    return max((time for time in times if isinstance(time, datetime)), default=None)
 
 
 async def open_unsent_state(retained: Retained, begin: Callable[[], Transaction]) -> Transaction:
