@@ -15,9 +15,15 @@ REPAIR = "sys/restore-repair"
 
 
 def run_with_plugins(test: Callable[..., Awaitable[None]], *plugins: Callable[[], object], count: int = 1) -> None:
+    run_with_only(test, (lambda: KvEngine(Connections()), *plugins), count=count)
+
+
+def run_with_only(
+    test: Callable[..., Awaitable[None]], plugins: Sequence[Callable[[], object]], count: int = 1
+) -> None:
     async def create(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -> list[Site]:
         for node in nodes:
-            node.engines = (lambda: KvEngine(Connections()), *plugins)
+            node.engines = plugins
             node.probes_readiness = False
         return [Site(node, await node.initialize(), receivers) for node in nodes]
 
@@ -26,6 +32,17 @@ def run_with_plugins(test: Callable[..., Awaitable[None]], *plugins: Callable[[]
 
 async def read(site: Site, path: str, **data: Any) -> dict[str, Any]:
     return (await site.cluster.request("read", path, data, token=site.token)).data
+
+
+async def read_pages(site: Site, path: str, *fields: str, **data: Any) -> list[dict[str, Any]]:
+    """Return the entries of these fields from all pages of a list."""
+    rows: list[dict[str, Any]] = []
+    after = ""
+    while True:
+        page = await read(site, path, after=after, **data)
+        rows += [row for name in fields for row in page[name]]
+        if not (after := page["next"]):
+            return rows
 
 
 async def reported(site: Site) -> list[str]:
@@ -38,6 +55,18 @@ async def repair(site: Site, *, dismiss: bool = False) -> Sequence[str]:
     data = {"ids": [finding["id"] for finding in (await read(site, REPAIR))["findings"]]}
     path = f"{REPAIR}/{'dismiss' if dismiss else 'apply'}"
     return (await site.cluster.request("update", path, data, token=site.token, timeout_s=30)).warnings
+
+
+async def rotate_data_key(site: Site) -> None:
+    """Rotate the data key, and wait until every record has been rewritten."""
+    await site.write("sys/rotate")
+    async with asyncio.timeout(600):
+        while True:
+            status = await read(site, "sys/key-status")
+            progress = status["reencryption"]
+            if progress and progress["finished"] and progress["target_term"] == status["term"]:
+                return
+            await asyncio.sleep(1)
 
 
 async def save(site: Site) -> bytes:
