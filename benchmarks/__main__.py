@@ -17,6 +17,7 @@ from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.isolation.command import isolation
 from holdfast.benchmarks.notifications import notifications
 from holdfast.benchmarks.overload import overload
+from holdfast.benchmarks.removal import removal
 from holdfast.benchmarks.replay.command import replay
 from holdfast.benchmarks.replication import replication
 from holdfast.benchmarks.requests import requests
@@ -49,6 +50,7 @@ def main() -> None:
       holdfast-bench stalls
       holdfast-bench isolation
       holdfast-bench audit-search
+      holdfast-bench removal
       holdfast-bench consensus --format=json
       holdfast-bench replication --secrets 100000
       holdfast-bench vault-snapshot
@@ -74,6 +76,7 @@ main.add_command(agent)
 main.add_command(stalls)
 main.add_command(isolation)
 main.add_command(audit_search)
+main.add_command(removal)
 main.add_command(vault_snapshot)
 main.add_command(replay)
 
