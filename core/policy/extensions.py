@@ -143,7 +143,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("notifications", unmatched="a write needs sudo, or a rule that names the route"),
         Extension("person-removal/search", {"update": ["list /identity/entity/name"]}, named_by="person-removal"),
         Extension("person-removal/preview", {"update": [_READ_AUDIT]}, named_by="person-removal"),
-        Extension("person-removal"),
+        Extension("person-removal", unmatched="it needs sudo, and the handler checks the routes of the entity"),
         Extension("policy-validate", unmatched=_STATELESS),
         Extension("restore-repair", unmatched=_NEW_FEATURE),
         Extension("purge-hold", unmatched=_NEW_FEATURE),

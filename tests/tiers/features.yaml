@@ -54,6 +54,7 @@ access control:
   filtered lists: integration/core/test_filtered_lists.py
   policies and tokens: integration/core/test_policies_and_tokens.py
   identity: integration/core/test_identity_cluster.py
+  removal of a person: integration/core/test_person_removal.py::test_single_sign_on_user_loses_their_open_postgresql_session
   MFA: integration/core/test_mfa_agent_oidc_control_groups.py::test_single_phase_mfa_login
   control groups: integration/core/test_mfa_agent_oidc_control_groups.py::test_node_operation_runs_after_approval
   OIDC provider: integration/core/test_mfa_agent_oidc_control_groups.py::test_oidc_provider_works_with_standard_client

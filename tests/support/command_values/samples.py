@@ -67,6 +67,8 @@ LINES = {
     "operator unseal": "-reset",
     "patch": "kv2/data/app/db @request.json",
     "path-help": "kv2/",
+    "person remove": "leaver",
+    "person status": "left",
     "plugin deregister": "secret sample",
     "plugin info": "secret kv",
     "plugin register": "secret sample",

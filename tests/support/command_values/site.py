@@ -79,6 +79,9 @@ def create_objects(api: Api, namespace: str) -> dict[str, str]:
     write("ssh/roles/otp", key_type="otp", default_user="amy", cidr_list="127.0.0.0/8")
     write("sys/policies/acl/reader", policy=POLICY)
     write("sys/auth/userpass", type="userpass")
+    for name in ("leaver", "left"):
+        write(f"identity/entity/name/{name}")
+    write("sys/person-removal/start", person="left")
     if not namespace:  # hashing a password is slow
         write("auth/userpass/users/amy", password=PASSWORD)
     return {
