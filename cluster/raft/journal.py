@@ -5,6 +5,7 @@
     "c"                             -> the configuration at the base (`membership.Step`)
     "i"                             -> during a snapshot installation: the new start of the log (`Restart`)
     "p"                             -> the marks of the configurations up to the base (`membership.Mark`)
+    "k"                             -> the mark of the latest configuration that is known to be committed
     "o"                             -> present while the node is outdated (`OutdatedRecord`)
     "a"                             -> the node's lineage, if a recovery has abandoned it and no operator has decided
     "w"                             -> present if the state was found corrupt; the node then refuses to start
@@ -29,7 +30,7 @@ from holdfast.cluster.raft.divergence import REBUILD_ADVICE, REPLACE_NODE_ADVICE
 from holdfast.cluster.raft.entries import Entry, Kind, Position, decode_entry, encode_entry, follow, follows
 from holdfast.cluster.raft.history import NO_HISTORY, History
 from holdfast.cluster.raft.log_entries import LogEntries
-from holdfast.cluster.raft.membership import Configuration, ConfigurationHistory, Mark, Marks, Step
+from holdfast.cluster.raft.membership import Configuration, ConfigurationHistory, Mark, Marks, Step, compute_mark
 from holdfast.cluster.raft.membership_report import MembershipReport
 from holdfast.proto.errors import Corruption, Diverged
 from holdfast.storage.decoding import MALFORMED
@@ -42,6 +43,7 @@ _META = b"m"
 _CONFIGURATION = b"c"
 _RESTART = b"i"
 _MARKS = b"p"
+_COMMITTED = b"k"
 _OUTDATED = b"o"
 _ABANDONED = b"a"
 _CONDEMNED = b"w"
@@ -110,6 +112,8 @@ class Journal(LogEntries, JournalInterface):
         self._owed = (0, 0)
         self.history = NO_HISTORY
         """The committed history ID, or else the one that an entry of the log proposes."""
+        self.committed_membership_index = 0
+        """The index of the latest membership change that is known to be committed, or 0."""
         self.outdated: OutdatedRecord | None = None
         self._abandoned_lineage = store.get(_ABANDONED)
         self._puts: dict[bytes, bytes] = {}
@@ -151,7 +155,9 @@ class Journal(LogEntries, JournalInterface):
         restart = self._store.get(_RESTART)
         outdated = self._store.get(_OUTDATED)
         stored_marks = self._store.get(_MARKS)
+        stored_committed = self._store.get(_COMMITTED)
         try:
+            committed = None if stored_committed is None else msgspec.msgpack.decode(stored_committed, type=Mark)
             self.outdated = None if outdated is None else msgspec.msgpack.decode(outdated, type=OutdatedRecord)
             marks = () if stored_marks is None else msgspec.msgpack.decode(stored_marks, type=Marks)
             self._restart = None if restart is None else msgspec.msgpack.decode(restart, type=Restart)
@@ -174,6 +180,8 @@ class Journal(LogEntries, JournalInterface):
         self.configurations.adopt_earlier(marks)  # none if a release without marks has compacted the log further
         for key, value in self._store.scan(_LOG, _LOG_END):
             self._load_entry(key, value)
+        if committed is not None and committed in self.configurations.marks:  # a recovery may have truncated it
+            self.committed_membership_index = committed.index
         if self.last_index != meta.last_index:
             raise Corruption(
                 f"the log ends at index {self.last_index}, but its header says that it should end at {meta.last_index}"
@@ -264,6 +272,16 @@ class Journal(LogEntries, JournalInterface):
         self._set(_key(index), None)
 
     # What the node has learned about its own data. Releases up to 0.8.0 ignore these keys.
+
+    def note_commit(self, commit: int) -> None:
+        """Record the membership at the commit index, which the state forgets in a power loss. Durable with the next
+        sync.
+        """
+        if self.configurations.index > max(self.committed_membership_index, 1):
+            step = self.configurations.at(commit)
+            if step.index > max(self.committed_membership_index, 1):
+                self.committed_membership_index = step.index
+                self._set(_COMMITTED, msgspec.msgpack.encode(compute_mark(step)))
 
     def record_outdated(self, record: OutdatedRecord | None) -> None:
         """Record why this node is outdated, or with None that it no longer is. Durable with the next sync."""

@@ -14,7 +14,7 @@ A node checks the lineage of a peer that it dials before it sends a byte:
 - If neither lineage is a prefix of the other, two survivors were recovered separately. The session is rejected, and the
   node logs `cluster_recovered_apart`.
 
-In three cases, a node does not stop for a longer lineage:
+In four cases, a node does not stop for a longer lineage:
 - The peer has another history ID, so its recoveries are those of another cluster. `history_guard.py` rejects it.
 - A node whose log is not complete proceeds, because it is catching up and does not vote. It also sets founded, so that
   emptied nodes do not bootstrap a second cluster next to the recovered one.
@@ -22,6 +22,8 @@ In three cases, a node does not stop for a longer lineage:
   the session and logs `cluster_recovered_apart`. Its cluster is alive, so an operator must have recovered a survivor
   behind a network partition. If the live majority stopped for that, one mistaken command on a minority could destroy a
   working cluster.
+- A node that is waking from a pause, or that a recovery has abandoned, does the same. Its seal's guard decides whether
+  it serves (DESIGN.md, "A recovery during a standstill").
 """
 
 from __future__ import annotations

@@ -238,6 +238,7 @@ class Raft(Chassis):
             on_failure=self._sync_failed,
         )
         self.commit = self.applied = reconcile(journal, machine)
+        self.commit = max(self.commit, journal.committed_membership_index)
         self.history_guard = HistoryGuard(journal, commit=lambda: self.commit, clock=clock, on_reset=self._start_over)
         self.history_guard.bind_if_committed()
         transport.history = lambda: journal.history
@@ -473,6 +474,7 @@ class Raft(Chassis):
             self._advance_commit(self.leadership)
         if self.commit > 1:
             self.log.note_founded()
+        self.log.note_commit(self.commit)
         self.history_guard.bind_if_committed()
         self._apply()
         if self.outdated.state is Outdated.CATCHING_UP:
@@ -581,7 +583,8 @@ class Raft(Chassis):
         if lineage and self.history_guard.is_foreign(history, peer_has_data=True):
             return PeerDecision.SPEAK  # both sides reject, and report, each other's messages
         has_heard = self.leader_contact_s > float("-inf") and self.leader_id != node_id
-        verdict = self.lineages.judge(node_id, lineage, has_led_or_heard=self._has_led or has_heard)
+        awaits_operator = self._waking.is_active or self.log.is_abandoned  # such a node seals, and does not exit
+        verdict = self.lineages.judge(node_id, lineage, has_led_or_heard=self._has_led or has_heard or awaits_operator)
         if verdict is PeerDecision.FOUNDED:
             self._wake()
         return verdict
@@ -623,6 +626,10 @@ class Raft(Chassis):
                 self._compare_memberships(node_id, message.memberships)
             if message.term >= self.term and self.outdated.ignores_leader(node_id, message):
                 return False
+        if type(message) is SnapshotOffer and self.outdated.state is Outdated.UNVERIFIED:
+            if node_id == self.leader_id:
+                self.outdated.conclude(Outdated.UNVERIFIABLE)
+            return False
         return not self.outdated.keeps_data
 
     def _verify_own_entries(self, node_id: str, message: Append) -> bool:
@@ -632,7 +639,7 @@ class Raft(Chassis):
         """
         own = self.machine.find_rewind_point(self.log.find_last_change())
         if message.acknowledged_before_loss:
-            self._record_lost_entries(message.acknowledged_before_loss)
+            self.log.record_lost_acknowledged(self.term, message.acknowledged_before_loss)
         if message.prev_index > own.index:
             self._reply(node_id, self._append_reply(message, accepted=False, index=own.index + 1), entries_durable=True)
             return False
@@ -1231,8 +1238,6 @@ class Raft(Chassis):
     def _on_snapshot_offer(self, node_id: str, message: SnapshotOffer) -> None:
         if not self._from_leader(node_id, message.term):
             self._send(node_id, SnapshotProgress(term=self.term, id=message.id, attempt=message.attempt, have=0))
-        elif self.outdated.state is Outdated.UNVERIFIED:
-            self.outdated.conclude(Outdated.UNVERIFIABLE)
         elif not self._needs_no_snapshot(message.at):
             self._receiver.offered(node_id, message)
 

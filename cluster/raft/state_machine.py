@@ -222,12 +222,12 @@ class StateMachine:
         outcomes = [run.entry(entry) for entry in entries]
         puts, deletes = run.writes()
         pruned = self._expired(run.meta.at.cluster_time_ms, run.requests)
-        puts.append((_META, msgspec.msgpack.encode(run.meta)))
         if run.before_noops is not self._before_noops:
             if run.before_noops is None:
                 deletes.append(_BEFORE_NOOPS)
             else:
                 puts.append((_BEFORE_NOOPS, msgspec.msgpack.encode(run.before_noops)))
+        puts.append((_META, msgspec.msgpack.encode(run.meta)))
         self._store.write(puts, deletes + pruned)
         self._meta = run.meta
         self._before_noops = run.before_noops

@@ -55,6 +55,10 @@ def judge_seal(node_id: str, response: NodeStatus) -> Finding:
         detail = f"rejects {', '.join(response.foreign_peers)}: they hold the data of separately founded clusters"
         remedy = "keep every data directory, and see docs/operations/damaged-node.md#nodes-with-different-histories"
         return failed(check, detail, remedy)
+    if response.is_outdated:
+        return failed(check, "its data is older than the cluster's", response.next_step)
+    if response.is_recovered_apart:
+        return failed(check, "a recovery from a lost quorum has separated it from other nodes", response.next_step)
     if response.is_self_initializing:
         return (failed if node_id == "self" else warned)(check, "self-initialization is unfinished", response.next_step)
     if not response.initialized:

@@ -48,6 +48,8 @@ class NodeStatus:
     import_state: str = ""
     drill: bool = False
     foreign_peers: tuple[str, ...] = ()
+    is_outdated: bool = False
+    is_recovered_apart: bool = False
     ready: bool = False
     reason: str = ""
     next_step: str = ""
@@ -105,6 +107,8 @@ def ask(
         members={peer["node_id"]: peer["connected"] for peer in details.get("peers", ())},
         failed_checks=msgspec.convert(details.get("failed_checks", ()), tuple[FailedCheck, ...]),
         foreign_peers=tuple(seal.foreign_peers),
+        is_outdated="outdated" in details,
+        is_recovered_apart="recovered_apart" in details or "abandoned" in details,
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
         differing_providers=tuple(details.get("differing_seal_providers", ())),
     )

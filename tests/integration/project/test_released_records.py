@@ -37,6 +37,9 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "cluster.raft.journal:OutdatedRecord": "the journal's key 'o': the release cannot tell that a node is outdated",
+    "cluster.raft.membership:Mark": "the journal's keys 'p' and 'k': they count only while they match the log",
+    "cluster.raft.membership_report:MembershipReport": "in messages, and inside an `OutdatedRecord`",
     "core.recovery.restore.undone:UndoneChange": "local/restore/undone-*/: the release lists no such folder",
     "core.removal.records:Progress": "local/removal-state/: it only says how far the leader has come",
     "core.removal.records:Removal": (
@@ -49,6 +52,12 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "cluster.raft.consensus:ConsensusStatus",
+    "cluster.raft.messages:Append",
+    "cluster.raft.messages:Greeting",
+    "cluster.raft.messages:ReadIndexReply",
+    "cluster.raft.messages:Recovery",
+    "server.service.checks:FailedCheck",
     "core.request:Request",
     "server.config:NodeConfig",
     "server.members.forwarding:_ForwardedRequest",

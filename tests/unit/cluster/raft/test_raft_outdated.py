@@ -12,6 +12,7 @@ from holdfast.cluster.raft import messages
 from holdfast.cluster.raft.consensus import Outdated
 from holdfast.cluster.raft.history import History
 from holdfast.cluster.raft.journal import Journal
+from holdfast.cluster.raft.lineage import PeerDecision, encode_opening
 from holdfast.cluster.raft.messages import Append, Greeting, MalformedMessage
 from holdfast.cluster.raft.recovery import TERM_STEP, plan, recover, survey
 from holdfast.cluster.raft.timing import Limits
@@ -182,6 +183,21 @@ def test_members_ignore_a_leader_with_an_older_membership(is_reported: bool, ter
     for node_id in "bc":
         cluster.nodes[node_id].hear("a", probe)
         assert (cluster[node_id].term, cluster[node_id].leader_id) == (term, cluster.leader.node_id)
+
+
+def test_member_knows_its_committed_membership_after_a_power_loss() -> None:
+    cluster = WiredMachines()
+    cluster.join("b", voter=False)
+    image, (_, unsynced_state) = cluster.take_image("a"), cluster.take_image("b")
+    cluster.change(lambda members: members.with_vote("b", voter=True))
+    cluster.write(b"late")
+    journal = dict(cluster.nodes["b"].journal_store.durable)
+    cluster.stop("b")
+    start_in_isolation(cluster, "a", image, starts=3)
+    cluster.start("b", (journal, unsynced_state))
+    last = cluster["b"].log.last
+    heal(cluster)
+    assert (cluster["a"].leadership, cluster["b"].log.last) == (None, last)
 
 
 @pytest.mark.parametrize("limits", [None, SHORT_LOG], ids=["whole_log", "compacted"])
@@ -396,6 +412,17 @@ def test_only_an_abandoned_member_passes_the_recovery_on(is_abandoned: bool) -> 
     cluster["a"].confirm_contact()
     cluster.run(0.1)
     assert (cluster["a"].contact().recovery_age_s < 1) is is_abandoned
+
+
+@pytest.mark.parametrize("state", ["following", "waking", "abandoned"])
+def test_node_whose_leader_was_recovered_exits_unless_an_operator_must_decide(state: str) -> None:
+    cluster = WiredMachines()
+    cluster.join("bc")
+    if state == "waking":
+        cluster["b"].confirm_contact()
+    cluster["b"].set_abandoned(is_abandoned=state == "abandoned")
+    verdict = cluster["b"].judge("a", encode_opening(b"recovery", cluster["a"].log.history))
+    assert verdict is (PeerDecision.LEFT_BEHIND if state == "following" else PeerDecision.REJECT)
 
 
 def test_abandonment_survives_a_restart_but_not_a_recovery() -> None:
