@@ -104,10 +104,10 @@ def test_existing_configuration_gets_no_audit_device(directory: Path, tmp_path: 
 
 def test_audit_directory_declares_a_file_of_bounded_size(directory: Path, tmp_path: Path) -> None:
     (directory / "node.yaml").unlink()
-    assert prepare("-a", tmp_path, "-d", directory / "data", "-s", tmp_path / "snapshots", directory) == (0, "")
+    assert prepare("-a", f"{tmp_path}/", "-d", directory / "data", "-s", tmp_path / "backups", directory) == (0, "")
     assert holdfastd("--config", str(directory / "node.yaml"), "--check-config").code == 0
     (device,) = load(directory / "node.yaml").audit.devices
-    assert Path(device.options["file_path"]).parent == tmp_path
+    assert device.options["file_path"] == f"{tmp_path}/default-audit-{{node_id}}.log"
     assert (device.options["rotate_bytes"], device.options["rotate_max_files"]) == ("50MiB", 9)
 
 
