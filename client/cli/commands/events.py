@@ -39,7 +39,7 @@ def subscribe(app: App, event_type: str, namespaces: tuple[str, ...], condition:
       holdfast events subscribe 'kv*'
       holdfast events subscribe -filter='data_path == secret/data/myapp/db' kv-v2/data-write
     """
-    from holdfast.client.cli.commands.event_stream import receive_events
+    from holdfast.client.cli.commands.http_stream import receive_events
 
     config = app.connection_config()
     for event in receive_events(config, event_type, namespaces=namespaces, condition=condition):

@@ -38,7 +38,7 @@ def monitor(app: App, log_level: str, log_format: str) -> None:
       holdfast monitor
       holdfast monitor -log-level=warn -log-format=json
     """
-    from holdfast.client.cli.commands.log_stream import follow_log
+    from holdfast.client.cli.commands.http_stream import follow_log
 
     try:
         for line in follow_log(app.connection_config(), log_level, log_format, app.caution):
