@@ -166,9 +166,10 @@ def _operation(
 ) -> dict[str, Any]:
     """Describe an operation. other: an existing description of the same verb, since read and list are both GET."""
     lists = operation is Operation.LIST or _is_list(other)
+    summaries = [declared.help] if other is None else [other["summary"], declared.help]
     result: dict[str, Any] = {
         "operationId": _id(mount.path, spec.pattern, _VERBS[operation]),
-        "summary": declared.help if other is None else f"{other['summary']} {declared.help}",
+        "summary": " ".join(dict.fromkeys(summaries)),
         "tags": [mount.type],
         "responses": _responses(),
         "x-holdfast-capabilities": sorted(
