@@ -4,21 +4,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import Protocol
 
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import sorted_names
 
 SPELLINGS_MAX = 32
 """The maximum number of spellings that a search follows at each character of a name."""
-
-
-class HasNamedObjects(Protocol):
-    """An engine whose objects `sys/internal/stored-name` can find in any letter case."""
-
-    def name_folders(self, pattern: str) -> Sequence[str]:
-        """Return the storage folders whose records are named by a path pattern's capture `name` or `path`."""
-        ...
 
 
 async def find_spellings(view: StorageView, folder: str, name: str) -> list[str]:
