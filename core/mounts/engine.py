@@ -578,11 +578,11 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
     _checked_kind(ctx, path)
     table = await mount_table_in(view)
     mount = table.mounts.get(path)
+    assert isinstance(view, View)
     if unmounter is None:
         if mount is not None:
             await _drop(transaction_of(view), table, ctx.scope, mount)
         return Response()
-    assert isinstance(view, View)
     if mount is None:  # as in Vault, disabling a missing mount succeeds
         return await unmounter.repeat(ctx, transaction_of(view), ctx.scope.path + path, table.dropping)
     if await is_mount_protected(transaction_of(view), ctx.scope, mount):  # before any lease is revoked
