@@ -299,6 +299,8 @@ class Greeting(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     recovery: Recovery
     memberships: MembershipReport
     is_log_complete: bool
+    keeps_data: bool
+    """Whether the sender is outdated, and waits for an operator."""
 
 
 Message = (

@@ -597,7 +597,8 @@ class RaftNode:
         """Return whether this node has no leader contact, and so accepts messages from nodes that its log does not
         list.
         """
-        return self._machine is not None and self._fatal is None and self._machine.has_no_leader
+        machine = self._machine
+        return machine is not None and self._fatal is None and machine.has_no_leader and not machine.outdated.keeps_data
 
     @property
     def lineage(self) -> bytes:

@@ -10,7 +10,7 @@ import structlog
 from holdfast.cluster.raft.consensus import Outdated
 from holdfast.cluster.raft.journal import Journal, OutdatedRecord
 from holdfast.cluster.raft.membership_report import MembershipReport, is_newer
-from holdfast.cluster.raft.messages import Append
+from holdfast.cluster.raft.messages import Append, Greeting
 from holdfast.cluster.raft.recent_peers import RecentPeers
 
 _PAGE = "docs/operations/damaged-node.md#a-node-that-returns-from-an-older-image"
@@ -81,7 +81,7 @@ class OutdatedGuard:
         self._is_working = is_working
         self._on_change = on_change
         self.peers = RecentPeers(clock)
-        """The members that act as a leader although their log lacks this node's committed membership."""
+        """The members that this node ignores, because their log lacks its committed membership."""
         record = journal.outdated
         if record is not None and not record.newer.configuration.lineage.startswith(self._lineage):
             journal.record_outdated(None)  # a recovery from quorum loss has chosen this node's data
@@ -195,12 +195,15 @@ class OutdatedGuard:
 
     # Outdated peers
 
-    def note_sole_voter(self, peer: str, report: MembershipReport) -> None:
-        """Report a peer that is the only voter in its complete log, if that lacks this node's committed membership."""
-        is_sole_voter = any(mark.sole_voter == peer for mark in report.marks[-1:])
-        is_same_lineage = report.configuration.lineage == self._lineage
-        if is_sole_voter and is_same_lineage and self.state is Outdated.NO and report.lacks_committed(self.report()):
+    def note_greeting(self, peer: str, greeting: Greeting) -> None:
+        """Report a peer that waits for an operator, or is a sole voter without this node's committed membership."""
+        report = greeting.memberships
+        is_sole_voter = greeting.is_log_complete and any(mark.sole_voter == peer for mark in report.marks[-1:])
+        is_older = report.configuration.lineage == self._lineage and report.lacks_committed(self.report())
+        if self.state is Outdated.NO and (greeting.keeps_data or (is_sole_voter and is_older)):
             self._note_peer(peer)
+        else:
+            self.peers.discard(peer)
 
     def ignores_leader(self, peer: str, message: Append) -> bool:
         """Return whether to drop a probe. No rightly elected leader lacks a committed membership."""

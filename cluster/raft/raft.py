@@ -527,7 +527,8 @@ class Raft(Chassis):
         if self.leadership is not None:
             self.leadership.follow_members(contacts.members(), self._connected, self._clock())
             self._compactor.held_by_all(self.leadership.trim_index())
-        self._links_transport.dial(contacts.addresses, contacts.guests)
+        # Without sessions, the members keep redialling, and each greeting tells them why.
+        self._links_transport.dial({} if self.outdated.keeps_data else contacts.addresses, contacts.guests)
         configurations = self.log.configurations
         members = (configurations.peers, configurations.voters)
         if members != self._members_announced:
@@ -560,6 +561,7 @@ class Raft(Chassis):
             recovery=self.lineages.describe_own(),
             memberships=self.outdated.report(),
             is_log_complete=self.log.log_complete,
+            keeps_data=self.outdated.keeps_data,
         )
         return messages.encode(greeting)
 
@@ -570,8 +572,7 @@ class Raft(Chassis):
             return
         self._compare_memberships(node_id, greeting.memberships)
         self.lineages.compare(node_id, greeting.recovery, is_log_complete=greeting.is_log_complete)
-        if greeting.is_log_complete:
-            self.outdated.note_sole_voter(node_id, greeting.memberships)
+        self.outdated.note_greeting(node_id, greeting)
 
     def opening(self) -> bytes:
         """Return what every peer that connects is sent for its `judge`."""
@@ -612,6 +613,8 @@ class Raft(Chassis):
         if not self.outdated.may_lead:
             self._become_follower(self.term, self.leader_id if self._follows_while_outdated else "")
             self._campaign.end()
+        if self.outdated.keeps_data:
+            self._members_changed()
         self.turns += 1
         self._request_maintenance()
 

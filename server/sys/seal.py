@@ -437,7 +437,9 @@ class SealPaths:
         if report.reason != Reason.INITIALIZING:
             step = f"{step} {describe_ignored(conditions.ignored_settings)}".strip()
         failures = conditions.failed_checks
-        step = f"{step} {describe_failures(failure for failure in failures if not failure.cause)}".strip()
+        is_outdated = consensus.outdated is not Outdated.NO
+        unexplained = [failure for failure in failures if not (failure.cause or (is_outdated and failure.member))]
+        step = f"{step} {describe_failures(unexplained)}".strip()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -472,7 +474,7 @@ class SealPaths:
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"slow_disk": True} if consensus.slow_disk else {}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
-            **({} if consensus.outdated is Outdated.NO else {"outdated": consensus.outdated.value}),
+            **({"outdated": consensus.outdated.value} if is_outdated else {}),
             **({"outdated_peers": list(consensus.outdated_peers)} if consensus.outdated_peers else {}),
             **({"abandoned": True} if consensus.is_abandoned else {}),
             **({"recovered_apart": list(consensus.recovered_apart)} if consensus.recovered_apart else {}),

@@ -117,6 +117,7 @@ def test_sole_voter_keeps_its_own_writes(with_learners: bool, writes: int, chang
     cluster.write(b"afterwards")
     assert cluster.leader.machine.get(b"late") is not None
     assert cluster.leader.outdated.peers.names == ("a",)
+    assert cluster.nodes["a"].links.dialled == {}
 
 
 @pytest.mark.parametrize(("limits", "state"), [(None, Outdated.HAS_OWN_WRITES), (SHORT_LOG, Outdated.UNVERIFIABLE)])

@@ -1,0 +1,30 @@
+"""Corrections of what a node serves after it returns from an older image, or wakes after a quorum recovery."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        feature="Nodes and seals",
+        area="nodes with an older membership",
+        change="A node rejects all requests with `NO_LEADER`, including stale reads, from when a member shows it a"
+        " newer membership until it has caught up. One that was the only voter in a restored image, and may have writes"
+        " of its own, waits for an operator. The other nodes ignore it instead of exiting",
+        action="Restore no image from before a single node grew to a cluster",
+        reason="security",
+        advisories=("HF-200",),
+        wider_access="",
+        check="your procedure for restoring a machine",
+    ),
+    Correction(
+        feature="Nodes and seals",
+        area="a quorum recovery during a pause",
+        change="A node that was paused, or had sealed itself for lack of a quorum, while its cluster was recovered"
+        " without it is sealed when it meets the recovered node, and does not unseal itself. After a pause, a node"
+        " waits up to 3 s for members that do not answer",
+        action="If the recovery was a mistake, unseal the nodes with the unseal keys",
+        reason="security",
+        advisories=("HF-201",),
+        wider_access="",
+        check="your quorum recovery procedure",
+    ),
+)
