@@ -18,4 +18,10 @@ MUTANTS = (
         Edit("core/plugin/internal/merging.py", "Merge.are_new", "self.context.after_restore", "True"),
         (f"{_TEST}objects_that_the_primary_deleted_return_only_with_force",),
     ),
+    Mutant(
+        "rule_bypasses_the_gate",
+        "a rule that does not ask whether an object is new revives it without -force",
+        Edit("core/recovery/merge/gate.py", "passes", "not merge.is_new(path)", "False"),
+        ("tests/unit/core/recovery/merge/test_merge_gate.py::test_rule_that_adopts_everything_adds_only_what_is_new",),
+    ),
 )

@@ -56,6 +56,8 @@ class Origin:
     """A record that it has had since its creation. The former primary logged which records it created."""
     created: datetime | UnsetType | None = None
     """Its creation time, which no later write changes."""
+    is_never_removed: bool = False
+    """Whether the serving history logs every removal of such an object, and has logged none since the fork."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)

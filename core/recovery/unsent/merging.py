@@ -94,7 +94,7 @@ class MergedArea:
 
     def _is_new_object(self, origin: Origin) -> bool:
         is_late = isinstance(origin.created, datetime) and self._retained.never_replicated(origin.created)
-        return is_late or self._is_new(self._locate(origin.path))
+        return is_late or origin.is_never_removed or self._is_new(self._locate(origin.path))
 
     def _locate(self, path: str) -> str:
         return f"{self._area}/{path}" if path else self._area

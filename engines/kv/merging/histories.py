@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.internal.merging import MAY_BE_REMOVED, Merge, Origin
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.kv import records
@@ -57,13 +58,6 @@ class SecretHistories:
         return decode_unversioned(self.other_record or b"").data
 
     @property
-    def origin(self) -> Origin:
-        """When the other history put its secret at this path. An unversioned secret does not record that."""
-        other = self.other
-        assert other is not None
-        return Origin(META + self.merge.name, (other.arrived or other.created) if other.id else None)
-
-    @property
     def has_serving_rotated(self) -> bool:
         """Whether the serving history has finished the latest rotation, so that only its password works."""
         serving = self.serving_rotation
@@ -91,6 +85,17 @@ class SecretHistories:
         if other is None:
             return _MAYBE_CHANGED if merge.is_new(META + merge.name) or await self._may_be_erased() else ""
         return "" if other.id and other.created == serving.created else _MAYBE_CHANGED
+
+    async def find_origin(self) -> Origin:
+        """Return the origin of the other history's secret. An unversioned one has no creation time."""
+        other = self.other
+        assert other is not None
+        logs_erasures = compatibility.logs_erasures(await self.merge.serving.feature_level())
+        return Origin(
+            META + self.merge.name,
+            (other.arrived or other.created) if other.id else None,
+            is_never_removed=logs_erasures and not await self._may_be_erased(),
+        )
 
     async def _may_be_erased(self) -> bool:
         """Return whether the serving history may have removed a secret at this path since the fork."""

@@ -98,7 +98,7 @@ async def _merge(merge: Merge) -> None:
         assert serving is not None
         if settings.purge_protection and not serving.gone(merge.context.now):
             raise records.purge_protected()
-        if _propose(histories, conflict):
+        if await _propose(histories, conflict):
             await _remove(histories)
     elif other.id and merge.context.mount_options.get("version") == "1":
         raise FailedPrecondition(
@@ -106,17 +106,17 @@ async def _merge(merge: Merge) -> None:
         )
     elif other.id or (serving is not None and serving.id):
         await _merge_versioned(histories, conflict, settings)
-    elif _propose(histories, conflict):
+    elif await _propose(histories, conflict):
         merge.serving.put(META + merge.name, histories.other_record or b"")
         await copy_erasure(merge.changed.get, merge.serving, merge.name)
 
 
-def _propose(histories: SecretHistories, conflict: str) -> bool:
+async def _propose(histories: SecretHistories, conflict: str) -> bool:
     merge = histories.merge
     if conflict:
         return merge.propose(Step.CONFIGURE, conflict)
     if histories.serving is None:
-        return merge.propose_addition(histories.origin)
+        return merge.propose_addition(await histories.find_origin())
     return merge.propose(Step.ADOPT, "it was changed")
 
 
@@ -138,7 +138,7 @@ async def _merge_versioned(histories: SecretHistories, conflict: str, settings: 
             )
     _apply_purge_protection(histories, outcome, settings)
     await _declare_ciphertexts(merge, outcome)
-    if await _differs(histories, outcome) and _propose(histories, conflict):
+    if await _differs(histories, outcome) and await _propose(histories, conflict):
         await _store(histories, outcome, settings)
     if outcome.omitted:
         merge.propose(Step.MANUAL, outcome.omitted)

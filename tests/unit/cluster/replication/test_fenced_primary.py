@@ -120,19 +120,23 @@ def test_health_reports_the_fence_on_request_and_the_epochs() -> None:
     run_sites(scenario)
 
 
-def test_token_of_a_primary_that_was_cut_off_is_applied_without_force() -> None:
+def test_mount_of_a_primary_that_was_cut_off_needs_no_force_but_its_token_does() -> None:
     async def scenario(london: Site, paris: Site) -> None:
         await paris.follow(london)
         await asyncio.sleep(10)
         london.disconnect(paris)
         await asyncio.sleep(10)
         auth = (await london.cluster.request("update", "auth/token/create", {}, token=london.token)).auth
+        await london.write("sys/mounts/late", type="kv")
         await asyncio.sleep(1)
         assert (await paris.status())["lag_ms"] >= 10_000
         await paris.recover(f"{DR}/secondary/promote")
         london.cluster.network.cut.clear()
         await london.until(lambda status: status["mode"] == "secondary" and status["whole"])
-        assert not (await london.write(f"{DR}/unsent"))["skipped"]
+        [skipped] = (await london.write(f"{DR}/unsent"))["skipped"]
+        assert (skipped["kind"], skipped["status"]) == ("token", "conflict")
+        await paris.cluster.request("read", "sys/mounts/late", token=paris.token)
+        await london.write(f"{DR}/unsent", path="auth/token", force=True)
         await paris.cluster.request("read", "auth/token/lookup-self", token=auth["client_token"])
 
     run_sites(scenario)

@@ -267,7 +267,7 @@ async def test_objects_without_a_known_creation_need_force() -> None:
     sites = await failover_with_objects(are_common=False)
     sites.knows_creations = False
     conflicts = {path for path, status in (await sites.listed()).items() if status == "write conflict"}
-    assert conflicts == {"sys/policies/acl/reader", "secret/", "plain/x"}
+    assert conflicts == {"sys/policies/acl/reader", "secret/"}
     await sites.unsent.apply(force=True)
     assert await sites.listed() == {}
 
