@@ -9,18 +9,22 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from support.virtual.ledger_sim.access import Access
 from support.virtual.ledger_sim.objects import Accounts
 from support.virtual.replication_sim.database import PLUGIN, Database
 from support.virtual.replication_sim.environment import Trace, Violation
 from support.virtual.replication_sim.world import BaseWorld, NotApplicable
 from support.virtual.simulated_sites import Site
 
+from holdfast.auth.approle import ApproleMethod
+from holdfast.auth.userpass import UserpassMethod
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.pki import PkiEngine
+from holdfast.engines.ssh import SshEngine
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -76,8 +80,7 @@ class World(BaseWorld):
         passwords: dict[str, str] = {}
         self.accounts = {cluster.name: Accounts(passwords) for cluster in self.clusters}
         """The database of KV's rotators."""
-        self.has_rewound_rotation = False
-        """Whether a restore has undone a rotation of the KV secret or its pending version, which is reported."""
+        self.access = Access(self, seed)
         database = partial(DatabaseEngine, Connections({PLUGIN: self.database}))
         for cluster in self.clusters:
             cluster.engines = (
@@ -86,6 +89,9 @@ class World(BaseWorld):
                 TransformEngine,
                 PkiEngine,
                 database,
+                SshEngine,
+                UserpassMethod,
+                ApproleMethod,
             )
 
     def add(self, entry: Entry) -> Entry:

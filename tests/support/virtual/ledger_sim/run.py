@@ -10,25 +10,26 @@ from functools import partial
 from typing import Any, NamedTuple
 from unittest import mock
 
-from support.virtual.ledger_sim import steps
+from support.pytest_plugins.cheap_secrets import hash_quickly
+from support.virtual.ledger_sim import access, steps
 from support.virtual.ledger_sim.interruptions import run_command
 from support.virtual.ledger_sim.ledger import Entry, World
 from support.virtual.ledger_sim.objects import find
 from support.virtual.ledger_sim.pairs import Pairs
 from support.virtual.replication_sim.environment import Violation
 from support.virtual.replication_sim.runner import Result, simulate
-from support.virtual.restored_sites import REPAIR, read, repair, restore, save
+from support.virtual.restored_sites import REPAIR, read, read_pages, repair, restore, save
 from support.virtual.simulated_sites import DR, Site
 
 from holdfast.core.recovery.merge import planning
 from holdfast.proto.errors import NotFound
 
 UNSENT = f"{DR}/unsent"
-_ROTATED_LATER = "secret/metadata/shop remains: it was rotated after the snapshot"
 _ADOPTED_DISABLED = re.compile(r"(?P<path>\S+): version (?P<first>\d+)(?:-(?P<last>\d+))? was .* it is disabled")
 
 
 def run_seed(seed: int) -> Result:
+    hash_quickly()
     with mock.patch.object(
         planning, "_PAGE_BYTES", 1 if seed % 2 else planning._PAGE_BYTES
     ):  # merges in several batches
@@ -48,34 +49,21 @@ async def _run(world: World) -> None:
         await world.check(site)
 
 
-class _Rotation(NamedTuple):
-    finished: str
-    pending: str
-
-
 class _Snapshot(NamedTuple):
     name: str
     file: bytes
     verdicts: dict[Entry, bool]
     rotating_versions: dict[str, int]
-    rotation: _Rotation
 
 
 async def _save(world: World, site: Site, name: str) -> _Snapshot:
     world.trace.add(f"{name} is saved")
     await asyncio.sleep(1)  # its time is in whole seconds, and the order within that second is unknown
     rotating_versions = await _read_rotating_versions(site)
-    rotation = await _read_rotation(site)
     file = await save(site)
     await asyncio.sleep(1)
     verdicts = {entry: await entry.works(site) for entry in world.entries if entry.kind != "password"}
-    return _Snapshot(name, file, verdicts, rotating_versions, rotation)
-
-
-async def _read_rotation(site: Site) -> _Rotation:
-    """Return the state of the KV secret's rotation. One that a failover delayed can continue at any time."""
-    rotation = await find(site, "secret/rotation/shop")
-    return _Rotation(rotation.get("last_rotated", ""), rotation.get("version_id", ""))
+    return _Snapshot(name, file, verdicts, rotating_versions)
 
 
 async def _read_rotating_versions(site: Site) -> dict[str, int]:
@@ -93,9 +81,6 @@ async def _run_restore(world: World, site: Site, snapshot: _Snapshot) -> bool:
 
     async def attempt() -> None:
         found.append(await _read_rotating_versions(site))
-        rotation = await _read_rotation(site)
-        if rotation.finished != snapshot.rotation.finished or rotation.pending not in ("", snapshot.rotation.pending):
-            world.has_rewound_rotation = True
         await restore(site, snapshot.file, skip_safety_copy=True)
 
     await run_command(world, attempt, site)
@@ -161,8 +146,6 @@ async def _repair_findings(world: World, site: Site) -> None:
     if any("retry in a minute" in warning for warning in warnings):  # an interrupted rotation may still be running
         await asyncio.sleep(60)
         warnings = await repair(site)
-    if world.has_rewound_rotation:
-        warnings = [warning for warning in warnings if not warning.startswith(_ROTATED_LATER)]
     if warnings:
         raise Violation(f"repair: {warnings}")
 
@@ -204,12 +187,19 @@ async def _restore(world: World, site: Site) -> Site:
     await world.check(site, told={difference["path"] for difference in await _differences(world, site)})
     if world.chance(0.6):
         await steps.work(world, site, 3)
+    preview = await read_pages(site, REPAIR, "differences", "changes")
+    accepted = await world.access.observe(site)
     await _merge_differences(world, site)
+    await world.access.check_unchanged(site, accepted, "the repair")
+    await world.access.settle(site, preview)
     # One history's deletion also covers the versions that were adopted from another.
     if ids := [difference["id"] for difference in await _differences(world, site) if difference["action"] == "retire"]:
         await site.write(f"{REPAIR}/apply", ids=ids, retire_revived=True)
     settled = set()  # dismissed last, because that also discards the other steps of a difference
     for difference in await _differences(world, site):
+        if difference["path"].startswith(access.PATHS):
+            settled.add(difference["id"])
+            continue
         if difference["action"] == "manual" and "only the safety copy" in difference["detail"]:
             settled.add(difference["id"])  # the ledger has the key as deleted
             continue
@@ -269,6 +259,7 @@ async def _fail_over(world: World, london: Site) -> Site:
     await paris.recover(f"{DR}/secondary/promote", force=True)
     await asyncio.sleep(2)
     await steps.work(world, paris)
+    await world.access.revoke_some_tokens(paris)
     if world.chance(0.5):
         await steps.rotate_password(world, paris)
     await pairs.change(paris)
@@ -277,7 +268,8 @@ async def _fail_over(world: World, london: Site) -> Site:
     world.counts["failovers"] += 1
     await world.check(paris, told={change["path"] for change in await _unsent(world, london)})
     serving = [entry for entry in await world.working(paris) if world.should_work(entry)]
-    await run_command(world, partial(london.write, UNSENT), paris, london)
+    await _apply_without_force(world, london, paris)
+    await world.access.settle_failover(london, paris)
     await pairs.check_and_force(london, paris)
     for mount in ("transit", "transform", "pki"):
         await run_command(world, partial(london.write, UNSENT, path=mount, force=True), paris, london)
@@ -290,6 +282,16 @@ async def _fail_over(world: World, london: Site) -> Site:
     await london.write(UNSENT, path="transit", force=True)
     london.cluster.crash()
     return paris
+
+
+async def _apply_without_force(world: World, london: Site, paris: Site) -> None:
+    worked = {entry: await entry.works(paris) for entry in world.entries}
+    accepted = await world.access.observe(paris)
+    await run_command(world, partial(london.write, UNSENT, detailed=True), paris, london)
+    await world.access.check_unchanged(paris, accepted, "a plain `unsent apply`")
+    for entry, before in worked.items():
+        if (works := await entry.works(paris)) != before and works != world.should_work(entry):
+            raise Violation(f"{'revived' if works else 'lost'}: {entry} was right until a plain `unsent apply`")
 
 
 async def _unsent(world: World, london: Site) -> list[dict[str, Any]]:

@@ -38,6 +38,7 @@ async def install(world: World, site: Site) -> None:
     await read_password(world, site)
     await use_key(world, site, ROTATING_KEY)
     await site.write(f"transit/keys/{ROTATING_KEY}/config", auto_rotate_period=ROTATION_PERIOD_S)
+    await world.access.install(site)
 
 
 async def use_key(world: World, site: Site, name: str = "") -> Entry:
@@ -174,3 +175,4 @@ async def work(world: World, site: Site, count_max: int = 6) -> None:
         with suppress(NotApplicable, *REJECTIONS):
             await step(world, site)
             world.counts[step.__name__] += 1
+    await world.access.work(site)
