@@ -8,13 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
+
+from support.virtual.sim.released import ReleasedRaft
 
 from holdfast.cluster.raft.messages import MalformedMessage
 
 Process = World = Any  # of raft_world, which imports this module
 
 SESSIONS_EVERY_S = 0.02
+
+REDIAL_S = 0.5
+"""How soon a node dials again after a rejection."""
 
 SITES = {"a": 1, "b": 2, "c": 3, "d": 1, "e": 2}
 
@@ -70,6 +76,7 @@ class Network:
     def __init__(self, world: World) -> None:
         self._world = world
         self._sessions = 0
+        self._redial_s: dict[tuple[str, str], float] = {}
         self.chance = Chance()
         self.distance_s = 0.0
         """The one-way delay between the sites of `SITES`."""
@@ -149,11 +156,29 @@ class Network:
         if b in dialler.sessions:
             if not wanted or (broken and self._world.random.random() < 0.1):
                 self.session_down(b, a)
+        elif b in dialler.wanted and not broken and not wanted:
+            if self._redial_s.get((a, b), 0.0) <= self._world.now_s:
+                self._redial_s[a, b] = self._world.now_s + REDIAL_S
+                self._exchange_greetings(dialler, receiver)
         elif wanted and not broken and self._takes_over(dialler, b):
+            self._exchange_greetings(dialler, receiver)
             self._sessions += 1
             dialler.sessions[b] = self._sessions
             self._world.trace.note(a, f"session to {b} up")
             self._world.guard(dialler, lambda: dialler.transport.connected(b))
+
+    def _exchange_greetings(self, dialler: Process, receiver: Process) -> None:
+        """Both ends report their memberships, whether or not the receiver then accepts the session."""
+        if not any(isinstance(process.machine, ReleasedRaft) for process in (dialler, receiver)):
+            self._greet(dialler, receiver)
+            self._greet(receiver, dialler)
+
+    def _greet(self, sender: Process, receiver: Process) -> None:
+        def send() -> None:
+            receive = partial(receiver.machine.greeted, sender.name, sender.machine.greeting())
+            self._world.after(0.0, lambda: self._world.guard(receiver, receive))
+
+        self._world.guard(sender, send)
 
     def _takes_over(self, dialler: Process, receiver: str) -> bool:
         """A node's newest session replaces its previous one, so a machine and its clone displace each other."""

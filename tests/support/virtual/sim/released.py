@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.cluster.raft.history import History
 from holdfast.cluster.raft.majority_contact import MajorityContact
 from holdfast.cluster.raft.messages import Append, AppendReply, Message
 from holdfast.cluster.raft.raft import Raft
@@ -33,6 +34,14 @@ class ReleasedRaft(Raft):
         )
         super().__init__(node_id, **options)
         self.majority.__class__ = _NoChallenges
+
+    def _admits_membership(self, node_id: str, history: History, message: Message) -> bool:
+        """Admit every leader: this release compares no memberships."""
+        return True
+
+    def _become_leader(self) -> None:
+        super()._become_leader()
+        self.leadership.report_memberships = lambda: None
 
     def _holds_votes(self, now_s: float) -> bool:
         return self._leader_is_alive(now_s)
