@@ -20,6 +20,7 @@ from holdfast.cluster.raft.lineage import ID_BYTES
 from holdfast.cluster.raft.snapshot_install import reconcile
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.proto.errors import Fatal, HoldfastError
+from holdfast.server.config import ConfigError
 from holdfast.server.process import identity
 
 
@@ -66,7 +67,7 @@ class Machine(Cluster):
         await self.wait_until_stopped()
         try:
             identity.claim(self.folder, node_id=self.name, cluster_name=self.members[0])
-        except HoldfastError as error:
+        except ConfigError as error:
             self._trace.add(f"      {self} does not start: {error}")
         else:
             await super().start()

@@ -11,6 +11,8 @@ from support.virtual.members_sim.resizing import restart
 from support.virtual.members_sim.world import REACH_S, MemberWorld
 from support.virtual.replication_sim.environment import Violation
 
+from holdfast.cluster.raft.entries import Entry, Kind, Position
+from holdfast.cluster.raft.journal import Journal
 from holdfast.proto.errors import HoldfastError
 
 
@@ -61,11 +63,11 @@ async def _work_alone(world: MemberWorld, node: Machine) -> None:
     if world.chance(0.6):
         with suppress(HoldfastError):
             await world.write(node)
-            node.own_write = node.read_log().last
             world.trace.add(f"  {node} acknowledges a write")
             for count in range(world.rng.choice([0, 0, 60])):
                 path, data = "sys/storage/raft/autopilot/configuration", {"max_trailing_logs": 2000 + count}
                 await node.request("update", path, data, token=world.token)
+            node.own_write = node.read_log().last
     node.take_image()
 
 
@@ -87,20 +89,62 @@ async def _check_member(world: MemberWorld, node: Machine, others: list[Machine]
 
 
 async def _bring_back(world: MemberWorld, node: Machine) -> None:
-    """Require that the node catches up by itself, or that it keeps its own writes until the operator wipes it."""
-    if node.own_write is None:
+    """Require that the node catches up by itself, or that it keeps its own writes until the operator wipes it.
+
+    Once the members have trimmed their logs, nobody can tell whether a former single voter has writes of its own.
+    """
+    await asyncio.sleep(REACH_S)
+    await world.check_not_outdated(node, "outdated", stale=True)
+    is_trimmed = any(member.read_log().base.index > 1 for member in world.members if member is not node)
+    if node.own_write is not None:
+        if not _holds(node.read_log(), node.own_write):
+            raise Violation(f"retention: {node} has erased a write that it acknowledged")
+        world.counts["restored member kept its writes"] += 1
+        await _follow_advice(world, node)
+    elif node.node is None and _is_from_before_recovery(world, node):
+        world.counts["restored member was left behind by a recovery"] += 1
+        await _wipe(world, node)
+    elif _has_own_batch(world, node):
+        world.counts["restored member kept the write of a background job"] += 1
+        await _follow_advice(world, node)
+    elif is_trimmed and "no longer reach" in (await node.read_status())["next_step"]:
+        world.counts["restored member could not be verified"] += 1
+        await _follow_advice(world, node)
+    else:
         await world.require(f"catch-up: {node} does not serve", partial(world.unseal_and_serve, node))
         world.counts["restored member caught up"] += 1
-    else:
-        await asyncio.sleep(REACH_S)
-        await world.check_not_outdated(node, "outdated", stale=True)
-        if node.read_log().at(node.own_write.index) != node.own_write:
-            raise Violation(f"retention: {node} has erased a write that it acknowledged")
-        status = await node.read_status()
-        if status["ready"] or "damaged-node.md" not in status["next_step"]:
-            raise Violation(f"advice: {node} does not say that it is outdated: {status['next_step']}")
-        world.counts["restored member kept its writes"] += 1
-        world.trace.add(f"  {node} is wiped")
-        await node.wipe()
-        await node.start()
     await world.admit(node)
+
+
+def _has_own_batch(world: MemberWorld, node: Machine) -> bool:
+    """Return whether the node's log has a write at an index at which a member has another entry."""
+    own = node.read_log()
+    other = next(member for member in world.members if member is not node).read_log()
+    entries = map(own.entry, range(own.base.index + 1, own.last_index + 1))
+    return any(
+        entry.kind is Kind.BATCHES and other.at(entry.index) is not None and not _holds(other, entry)
+        for entry in entries
+    )
+
+
+def _holds(log: Journal, position: Entry | Position) -> bool:
+    found = log.at(position.index)
+    return found is not None and found.digest == position.digest
+
+
+def _is_from_before_recovery(world: MemberWorld, node: Machine) -> bool:
+    lineages = {member.read_log().configurations.current.lineage for member in (node, *world.members)}
+    return len(lineages) > 1
+
+
+async def _follow_advice(world: MemberWorld, node: Machine) -> None:
+    status = await node.read_status()
+    if status["ready"] or "damaged-node.md" not in status["next_step"]:
+        raise Violation(f"advice: {node} does not say that it is outdated: {status['next_step']}")
+    await _wipe(world, node)
+
+
+async def _wipe(world: MemberWorld, node: Machine) -> None:
+    world.trace.add(f"  {node} is wiped")
+    await node.wipe()
+    await node.start()

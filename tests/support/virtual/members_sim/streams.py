@@ -41,7 +41,7 @@ class Stream:
         self._information = {
             "peername": (peer, 0),
             "peercert": {"subject": ((("commonName", peer),),)},
-            "ssl_object": SimpleNamespace(selected_alpn_protocol=lambda: kind.value),
+            "ssl_object": SimpleNamespace(selected_alpn_protocol=lambda: kind.protocols[0]),
         }
         self.is_broken = False
         """Whether what this end sends is lost."""

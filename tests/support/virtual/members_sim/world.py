@@ -17,7 +17,7 @@ from holdfast.cluster.raft.timing import Timing
 from holdfast.core.request import Consistency
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import HoldfastError, NotFound
-from holdfast.server.config import NodeConfig, SealSettings, raft_timing
+from holdfast.server.config import NodeConfig, RaftSettings, SealSettings, raft_timing
 
 GRACE_S = 6.0
 """The quorum-loss grace period. The default would cost too much CPU time."""
@@ -44,6 +44,7 @@ class MemberWorld(BaseWorld):
 
     def __init__(self, seed: int, folder: Path, trace: Trace) -> None:
         super().__init__(seed, folder, trace, ())
+        trace.forbidden_events -= {"consensus_failed"}  # `Machine.report_fatal` decides whether a node may exit
         self.streams = Streams(random.Random(self.rng.random()))
         self.clusters: list[Machine] = [
             Machine(name, folder=folder, network=self.network, database=self.database, rng=self.rng, trace=trace)
@@ -56,11 +57,13 @@ class MemberWorld(BaseWorld):
 
     async def start(self) -> None:
         founder, unsealing = self.clusters[0], self.rng.choice(["manual", "peers"])
-        self.trace.add(f"on_quorum_return is {unsealing}")
+        raft = self.rng.choice([RaftSettings(), RaftSettings(), RaftSettings(log_tail=10)])
+        self.trace.add(f"on_quorum_return is {unsealing}, and log_tail is {raft.log_tail}")
         for node in self.clusters:
             node.members = (founder.name,)
             node.engines = (KvEngine,)
             node.settings["seal"] = SealSettings(quorum_loss_grace=GRACE_S, on_quorum_return=unsealing)
+            node.settings["raft"] = raft
             node.raft_timing = _choose_raft_timing
         await founder.start()
         await asyncio.sleep(1)
@@ -70,12 +73,6 @@ class MemberWorld(BaseWorld):
             node.shares = created.data["keys"]
         self.voters.append(founder)
         await self.admit(founder)
-
-    def raise_violations(self) -> None:
-        """Leave it to `Machine.report_fatal` whether a node may exit."""
-        for violation in self.trace.violations:
-            if not violation.endswith("logged consensus_failed"):
-                raise Violation(violation)
 
     # The operator
 

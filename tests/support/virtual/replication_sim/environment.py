@@ -97,6 +97,7 @@ class Trace:
         self._began_s = loop.time()
         self.lines: list[str] = []
         self.violations: list[str] = []
+        self.forbidden_events = _FORBIDDEN_EVENTS
 
     def add(self, text: str) -> None:
         self.lines.append(f"{self._loop.time() - self._began_s:8.3f}  {text}")
@@ -109,7 +110,7 @@ class Trace:
         if fields.pop("exc_info", None):
             fields["exception"] = "".join(traceback.format_exception(sys.exception()))
         self.add(f"      {cluster} logs {event} {' '.join(f'{name}={value}' for name, value in fields.items())}")
-        if event in _FORBIDDEN_EVENTS:
+        if event in self.forbidden_events:
             self.violations.append(f"health: {cluster} logged {event}")
         raise structlog.DropEvent
 
