@@ -50,6 +50,13 @@ EXPECTED_VIOLATIONS = {
         "majority_contact_needs_a_leader": ("recovery",),
         "long_pause_always_seals": ("recovery",),
     },
+    "members": {
+        "outdated_node_is_not_told": ("outdated",),
+        "outdated_leader_stops_the_members": ("majority",),
+        "outdated_node_forgets_at_restart": ("restart", "retention"),
+        "recovery_during_a_pause_is_ignored": ("second cluster",),
+        "recovery_seals_a_working_majority": ("majority",),
+    },
     "handovers": {"handovers_choose_separately": ("handover",)},
     "credentials": {
         "revocation_loses_its_connection": ("obligation",),

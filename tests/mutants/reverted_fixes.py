@@ -2,6 +2,7 @@
 
 from mutants.clocks import NEVER_HOLD, TRUST_OWN_CLOCK
 from mutants.edit import Edit
+from mutants.outdated import NO_NEWER_MEMBERSHIP, NO_OUTDATED_LEADER
 from mutants.succession import ANY_VOTER_IS_FITTER, RANK_IGNORES_FITNESS
 
 _TRANSITIONS = "cluster/replication/transitions.py"
@@ -11,6 +12,8 @@ REVERTED_FIXES: dict[str, tuple[Edit, ...]] = {
     "one_clock_destroys": (TRUST_OWN_CLOCK, NEVER_HOLD),
     # Each impaired leader chooses the first eligible voter, so two of them exchange the leadership.
     "handovers_choose_separately": (RANK_IGNORES_FITNESS, ANY_VOTER_IS_FITTER),
+    # A restored node neither stops leading nor is ignored, so the healthy nodes exit. Either check alone prevents that.
+    "outdated_leader_stops_the_members": (NO_NEWER_MEMBERSHIP, NO_OUTDATED_LEADER),
     # A stall that blocks the whole process seals every node.
     "long_pause_always_seals": (
         Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "now_s + self.grace_s", "now_s"),
