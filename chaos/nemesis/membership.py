@@ -1,4 +1,4 @@
-"""Membership faults: leadership transfers, and members that are replaced, lag, are rolled back or are cloned."""
+"""Membership faults: leadership transfers, and members that are added, replaced, lag, are rolled back or are cloned."""
 
 from __future__ import annotations
 
@@ -43,26 +43,53 @@ def replace_member(world: World, target: Target) -> Injection:
     (old,) = resolve(world, target)
     world.cluster.kill(old)
     _retry_change(world, lambda client: client.raft.remove_peer(old), f"{old} was not removed")
-    world.cluster.wipe(old)
+    return _replace_removed(world, old)
+
+
+@fault("replace {target} while it is paused")
+def replace_paused_member(world: World, target: Target) -> Injection:
+    """Replace a node that only seems lost. After its removal it resumes, and gets requests until it seals itself."""
+    (old,) = resolve(world, target)
+    others = [node_id for node_id in world.cluster.nodes if node_id != old]
+    world.cluster.pause(old)
+    try:
+        _retry_change(world, lambda client: client.raft.remove_peer(old), f"{old} was not removed", others)
+    finally:
+        world.cluster.resume(old)
+    if not world.until(lambda: _is_sealed(world, old), CHANGE_S) and not world.stopping.is_set():
+        raise FaultError(f"{old} did not seal within {CHANGE_S:.0f} s of its removal: see its log")
+    world.cluster.kill(old)
+    return _replace_removed(world, old)
+
+
+@fault("add a member")
+def add_member(world: World) -> Injection:
+    """Create, join and unseal a node with a new id. Returns once it is a voter and serves requests."""
     new = _next_id(list(world.cluster.nodes))
     world.cluster.add(new)
-    world.cluster.remove_node(old)
-    node = world.cluster.nodes[new]
-    cluster_address = node.cluster_address
-    _retry_change(
-        world,
-        lambda client: client.raft.join(new, cluster_address=cluster_address, api_address=node.api_address),
-        f"{new} was not joined",
-    )
-    world.cluster.unseal(new)
+    _join(world, new)
+    return Injection([new])
 
-    def votes() -> bool:
-        peer = _peer(world, new)
-        return peer is not None and peer.voter and caught_up(world, new)
 
-    if not world.until(votes, CHANGE_S) and not world.stopping.is_set():
-        raise FaultError(f"{new} did not become a voter within {CHANGE_S:.0f} s: see its log")
-    return Injection([old, new])
+@fault("make {target} the only voter")
+def demote_others(world: World, target: Target) -> Injection:
+    """Demote every other member to a non-voter. Healing promotes them, and waits until they vote."""
+    (voter,) = resolve(world, target)
+    others = [node_id for node_id in world.cluster.nodes if node_id != voter]
+
+    def change(command: str, node_id: str) -> None:
+        path, failure = f"sys/storage/raft/{command}", f"{node_id} was not {command}d"
+        _retry_change(world, lambda client: client.logical.write(path, {"server_id": node_id}), failure)
+
+    def heal() -> None:
+        for node_id in others:
+            change("promote", node_id)
+        for node_id in others:
+            _wait_for_vote(world, node_id)
+
+    for node_id in others:
+        change("demote", node_id)
+    return Injection(others, heal)
 
 
 @fault("leave {target} behind")
@@ -102,11 +129,14 @@ def take_image(world: World, target: Target) -> Injection:
 
 
 @fault("restore {target} from an old disk image")
-def restore_image(world: World, target: Target) -> Injection:
+def restore_image(world: World, target: Target, *, sealed_s: float = 0.0) -> Injection:
     """Replace a node's disk with its earlier image, so that it loses its later votes and acknowledged entries.
 
     Healing restarts and unseals the node and transfers leadership, because a leader does not replicate to a node that
     lost entries it had acknowledged to that leader (cluster/raft/DESIGN.md).
+
+    sealed_s: how long the node runs before it is unsealed, in real seconds. A node that is the only voter in its image
+        serves that image until a member has reached it.
     """
     targets = resolve(world, target)
     for node_id in targets:
@@ -118,6 +148,9 @@ def restore_image(world: World, target: Target) -> Injection:
         shutil.copytree(image, world.cluster.nodes[node_id].data_dir, dirs_exist_ok=True)
 
     def heal() -> None:
+        restart_nodes(world, targets, unseal=False)
+        world.cluster.wait_listening(targets)
+        world.stopping.wait(sealed_s)
         restart_nodes(world, targets)
         world.until(lambda: bool(step_down().inject(world).details["successor"]), CHANGE_S)
 
@@ -142,6 +175,43 @@ def clone(world: World, target: Target) -> Injection:
     return Injection([node_id, copy_id], heal)
 
 
+def _replace_removed(world: World, old: str) -> Injection:
+    world.cluster.wipe(old)
+    new = _next_id(list(world.cluster.nodes))
+    world.cluster.add(new)
+    world.cluster.remove_node(old)
+    _join(world, new)
+    return Injection([old, new])
+
+
+def _join(world: World, new: str) -> None:
+    node = world.cluster.nodes[new]
+    _retry_change(
+        world,
+        lambda client: client.raft.join(new, cluster_address=node.cluster_address, api_address=node.api_address),
+        f"{new} was not joined",
+    )
+    world.cluster.unseal(new)
+    _wait_for_vote(world, new)
+
+
+def _wait_for_vote(world: World, node_id: str) -> None:
+    def votes() -> bool:
+        peer = _peer(world, node_id)
+        return peer is not None and peer.voter and caught_up(world, node_id)
+
+    if not world.until(votes, CHANGE_S) and not world.stopping.is_set():
+        raise FaultError(f"{node_id} did not become a voter within {CHANGE_S:.0f} s: see its log")
+
+
+def _is_sealed(world: World, node_id: str) -> bool:
+    try:
+        with world.cluster.client(node_id, timeout_s=2.0) as client:
+            return client.sys.seal_status().sealed
+    except errors.HoldfastError:
+        return False
+
+
 def _image(world: World, node_id: str) -> Path:
     return world.folder / "images" / node_id
 
@@ -160,13 +230,13 @@ def _peer(world: World, node_id: str) -> Peer | None:
         return None
 
 
-def _retry_change(world: World, change: Callable[[Client], object], failure: str) -> None:
+def _retry_change(world: World, change: Callable[[Client], object], failure: str, node_ids: Sequence[str] = ()) -> None:
     last = ""
 
     def attempt() -> bool:
         nonlocal last
         try:
-            with world.cluster.client(timeout_s=10.0) as client:
+            with world.cluster.client(*node_ids, timeout_s=10.0) as client:
                 change(client)
         except (errors.AlreadyExists, errors.NotFound):  # an earlier attempt succeeded, but its response was lost
             return True

@@ -10,7 +10,17 @@ from support.processes.running import eventually, eventually_passes
 from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.nemesis.corruption import flipped_bits
 from holdfast.chaos.nemesis.dns import lying_names
-from holdfast.chaos.nemesis.membership import clone, leave_behind, replace_member, restore_image, step_down, take_image
+from holdfast.chaos.nemesis.membership import (
+    add_member,
+    clone,
+    demote_others,
+    leave_behind,
+    replace_member,
+    replace_paused_member,
+    restore_image,
+    step_down,
+    take_image,
+)
 from holdfast.chaos.nemesis.processes import caught_up
 from holdfast.chaos.nemesis.rekey import rekey
 from holdfast.chaos.nemesis.resource_limits import few_files, little_memory
@@ -32,6 +42,11 @@ def healthy(world: World) -> None:
     for node_id, node in world.cluster.nodes.items():
         if node.running:
             eventually(lambda node_id=node_id: caught_up(world, node_id), f"{node_id} serves")
+
+
+def list_voters(world: World) -> set[str]:
+    with world.cluster.client() as client:
+        return {peer.node_id for peer in client.raft.list_peers().peers if peer.voter}
 
 
 def test_a_leader_that_steps_down_names_its_successor(world: World) -> None:
@@ -115,6 +130,19 @@ def test_a_node_restored_from_an_old_image_catches_up(world: World) -> None:
     assert value(world, "image", victim) == 2
 
 
+def test_node_restored_from_an_image_as_the_only_voter_catches_up(world: World) -> None:
+    victim = sorted(world.cluster.nodes)[0]
+    put(world, "voter", 1)
+    demotion = demote_others(victim).inject(world)
+    assert list_voters(world) == {victim}
+    take_image(victim).inject(world)
+    demotion.heal()
+    put(world, "voter", 2)
+    restore_image(victim, sealed_s=3.0).inject(world).heal()
+    eventually(lambda: caught_up(world, victim), "the node serves")
+    assert [value(world, "voter", node_id) for node_id in world.cluster.nodes] == [2, 2, 2]
+
+
 @pytest.mark.exhaustive
 def test_cloned_node_runs_until_fault_is_healed(world: World) -> None:
     injection = clone("follower").inject(world)
@@ -135,7 +163,7 @@ def test_dns_fault_skips_node_without_own_hosts_file(world: World) -> None:
 
 @pytest.mark.exhaustive
 def test_replacement_member_becomes_voter(world: World) -> None:
-    """This test must run last, because it changes the cluster's membership."""
+    """This test and the following ones must run last, because they change the cluster's membership."""
     put(world, "members", 1)
     injection = replace_member("follower").inject(world)
     old, new = injection.targets
@@ -144,3 +172,15 @@ def test_replacement_member_becomes_voter(world: World) -> None:
     assert old not in members
     assert members[new]
     assert value(world, "members", new) == 1
+
+
+def test_paused_member_is_replaced(world: World) -> None:
+    before = list_voters(world)
+    old, new = replace_paused_member("leader").inject(world).targets
+    assert list_voters(world) == before - {old} | {new}
+
+
+def test_added_member_becomes_voter(world: World) -> None:
+    before = list_voters(world)
+    (new,) = add_member().inject(world).targets
+    assert list_voters(world) == before | {new}
