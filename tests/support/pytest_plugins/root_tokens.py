@@ -26,7 +26,9 @@ _CONTAINED_SUITES = ("pods", "systemd")
 
 def runs_manual(source: str) -> bool:
     """Return whether the source of a test file reads the manual's code blocks."""
-    extracts_blocks = bool(re.search(r"```.*\(\.\*\?\)", source)) and bool(re.search(r'"docs\b|README\.md', source))
+    extracts_blocks = bool(re.search(r"```.*\(\.[*+]|<!-- try:", source)) and bool(
+        re.search(r'"docs\b|README\.md', source)
+    )
     return extracts_blocks or "from support.manual" in source
 
 

@@ -20,6 +20,7 @@ AS_ROOT = {
 
 WITHOUT_LOGIN = {
     "azure_clients/test_azure_cli.py": "`az` has an application's credentials",
+    "integration/cluster/seal/test_root_key_rotation.py": "the command needs no token",
     "integration/packaging/test_helm_values.py": "it renders values",
     "unit/client/scanning/test_scan_command.py": "the commands are local",
     "unit/core/plugin/conformance/test_writing_an_engine.py": "it imports the examples",
