@@ -108,14 +108,24 @@ class OperationTokens:
         fields: Mapping[str, Field] | None = None,
         *,
         guard: Guard = Guard.RECOVERY,
+        check: Callable[[ActionContext], None] = lambda _: None,
     ) -> OperationSpec:
-        """Declare an action that an operation token authorizes. guard: with TOKEN, an ordinary token does so too."""
+        """Declare an action that an operation token authorizes.
+
+        guard: with TOKEN, an ordinary token does so too.
+        check: rejects a request that this cluster does not support, before the key holders generate a token for it.
+        """
+
+        async def run_checked(ctx: ActionContext) -> Response:
+            check(ctx)
+            return await run(ctx)
 
         async def recover(ctx: ActionContext) -> Response:
+            check(ctx)
             return await self._run_recorded(run, ctx)
 
         if guard is Guard.TOKEN:
-            return node_operation(run, help, {**(fields or {}), OPERATION_TOKEN: _OPTIONAL}, recover=recover)
+            return node_operation(run_checked, help, {**(fields or {}), OPERATION_TOKEN: _OPTIONAL}, recover=recover)
         return node_operation(recover, help, {OPERATION_TOKEN: _REQUIRED, **(fields or {})}, guard=Guard.RECOVERY)
 
     def revoke(self, txn: Transaction) -> None:

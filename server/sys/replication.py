@@ -20,6 +20,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     HandlerContext,
     IfEmpty,
     Operation,
@@ -287,7 +288,15 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     f"{mode}/secondary/update-primary",
-                    recovery(self._update, "Replicate from a different primary.", _UPDATE, guard),
+                    {
+                        update: self._tokens.node_operation(
+                            self._update,
+                            "Replicate from a different primary.",
+                            _UPDATE,
+                            guard=guard,
+                            check=self._check_update,
+                        )
+                    },
                     "Points this secondary at a new primary, such as after a failover.",
                     sudo=sudo,
                 ),
@@ -541,6 +550,10 @@ class ReplicationPaths:
 
     async def _gap_prefixes(self) -> tuple[bytes, ...]:
         return (await find_gaps(self._consensus, self._seal.barrier)).prefixes
+
+    def _check_update(self, ctx: ActionContext) -> None:
+        if ctx.data["update_primary_addrs"]:  # a leader of an earlier release would ignore it, and might detach
+            self._raft.state.feature_level.require(FeatureLevel.V0_9, "update_primary_addrs")
 
     async def _update(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)

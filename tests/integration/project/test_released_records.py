@@ -52,6 +52,10 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "cluster.replication.reachability:CallBack",
+    "cluster.replication.reachability:CalledBack",
+    "cluster.replication.reachability:Moved",
+    "cluster.replication.wire:Report",
     "cluster.raft.consensus:ConsensusStatus",
     "cluster.raft.messages:Append",
     "cluster.raft.messages:Greeting",
@@ -61,6 +65,8 @@ NOT_STORED: set[str] = {
     "core.request:Request",
     "server.config:NodeConfig",
     "server.members.forwarding:_ForwardedRequest",
+    "server.members.nearer_leader:Delay",
+    "server.members.nearer_leader:_Measured",
 }
 """The new or changed types that are only messages, settings or values in memory."""
 

@@ -20,6 +20,13 @@ A node of the last release ignores such a parameter, and drops it when it writes
 """
 
 ACTIONS: dict[Parameter, dict[str, object]] = {
+    **{
+        Parameter(f"sys/replication/{mode}/secondary/update-primary", "update_primary_addrs"): {
+            "update_primary_addrs": ["127.0.0.1:1"],
+            **token,
+        }
+        for mode, token in (("dr", {"dr_operation_token": "unused"}), ("performance", {}))
+    },
     Parameter("sys/replication/dr/unsent", "detailed"): {"detailed": True},
     Parameter("sys/replication/dr/unsent", "id"): {"id": "0" * 12},
 }
