@@ -471,7 +471,7 @@ class Transaction:
             after = page[-1][0]
             await asyncio.sleep(0)
 
-    async def scan_records(self, path: str) -> AsyncIterator[list[tuple[str, bytes]]]:
+    async def scan_records(self, path: str) -> AsyncIterator[Sequence[tuple[str, bytes]]]:
         """Yield the paths and plaintexts of the committed records at any depth below a path, a page at a time.
 
         This is several times faster than `list` and `get`. Nothing is retained, or becomes a precondition.

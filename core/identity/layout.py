@@ -36,8 +36,8 @@ async def _find(path: str, load: Load) -> Owner | None:
             name = await _name_entity(entity, load)
             return Owner(kind="key", record=path, path=f"mfa/method/totp/{method}/{entity}", name=name)
         case ["mfa", "method", _, id_]:  # one entry of the settings' record
-            method = Settings.decode(await load(SETTINGS_NAME)).methods.get(id_)
-            return Owner(kind="method", record=SETTINGS_NAME, path=path, name="" if method is None else method.name)
+            found = Settings.decode(await load(SETTINGS_NAME)).methods.get(id_)
+            return Owner(kind="method", record=SETTINGS_NAME, path=path, name="" if found is None else found.name)
     return None
 
 

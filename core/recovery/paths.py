@@ -159,7 +159,9 @@ async def _find_subscription(path: str, load: Load) -> Owner | None:
     if not path.startswith("subscriptions/"):
         return None
     subscription = decoded(notifications.Subscription, await load(path))
-    return subscription and Owner(kind="subscription", record=path, path=subscription.api_path)
+    if subscription is None:
+        return None
+    return Owner(kind="subscription", record=path, path=subscription.api_path)
 
 
 _MANAGED_ACCOUNT = re.compile("managed/[0-9a-f]{64}")

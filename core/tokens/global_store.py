@@ -19,6 +19,7 @@ from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
+from holdfast.storage.view import View
 
 PREFIX = "hfg."
 ACCESSOR_PREFIX = "global-"
@@ -31,7 +32,7 @@ _SALT = bytes(store.SALT_BYTES)
 in two clusters that both created their first key during a split-brain."""
 
 
-def view_of(txn: Transaction, scope: Scope) -> StorageView:
+def view_of(txn: Transaction, scope: Scope) -> View:
     """Return the replicated token store of a namespace."""
     return txn.view(scope.shared("access-keys"))
 

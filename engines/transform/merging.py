@@ -196,9 +196,8 @@ async def _merge_tokens(merge: Merge) -> None:
                 uncertain[mark] = token
             elif path > merge.context.added_until:
                 later[mark] = token
-    added = {}
-    if later and merge.propose(Step.ADOPT, f"tokens were created ({len(later):,})"):
-        added |= later
+    adopts = later and merge.propose(Step.ADOPT, f"tokens were created ({len(later):,})")
+    added = dict(later) if adopts else {}
     if uncertain and merge.propose(Step.CONFIGURE, f"the primary may have deleted tokens ({len(uncertain):,})"):
         added |= uncertain
     async for mark in paced(sorted(added)):
