@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
+from itertools import repeat
 from typing import TypeVar
 
 import structlog
@@ -116,7 +117,8 @@ class RemovalJob:
         self._pending = []
 
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
-        if self._watched and any(key.startswith(self._watched) for key in changed):
+        # This runs for every commit, so it makes no Python call for each key.
+        if self._watched and any(map(bytes.startswith, changed, repeat(self._watched))):
             self._watched = b""
 
     async def _list_removals(self) -> None:
