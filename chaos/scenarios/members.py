@@ -88,6 +88,7 @@ SCENARIOS = [
             at(64, SINGLE_VOTER_IMAGE, until=67),
         ],
         duration_s=78,
+        node_config={"raft": {"log_tail": 100_000}},  # the node catches up only if the leader's log reaches its image
         recovery_s=90,
     ),
     # The leader is down for a while, so that quorum depends on the cloned node.
