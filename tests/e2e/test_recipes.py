@@ -391,6 +391,7 @@ def test_team_reaches_only_its_folder(recipe: Recipe, root: Client, running: Run
 
 
 @page("private-folder")
+@pytest.mark.exhaustive
 def test_user_reaches_only_their_own_folder(recipe: Recipe, root: Client, running: Running) -> None:
     add_user(root)
     add_user(root, "anna", "personal,team-shop")
