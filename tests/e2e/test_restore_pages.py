@@ -79,6 +79,7 @@ def test_recipe_keeps_only_the_removals_that_the_operator_chooses(running: Runni
             answers = [("yes or no: ", "yes"), ("yes or no: ", "no"), ("yes or no: ", "yes"), ("continue: ", "yes")]
             shown = run_with_answers(shell, find_block(RECIPE, "-dry-run"), *answers)
             assert re.findall(r"(\S+) had been removed as a whole. Keep", shown) == ["auth/staff/", "leaked/", "team/"]
+            assert "its users can log in until you remove it again" in shown
         else:
             shell.run(f"{REPAIR} -yes -keep-restored -prefix=auth/staff")
             shell.run(find_block(RECIPE, "-keep-restored"))

@@ -14,6 +14,8 @@ from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.operator.restore_report import (
     PATH,
+    UNLISTED,
+    UNLISTED_ADVICE,
     Entry,
     Report,
     format_changes,
@@ -43,12 +45,14 @@ _ACTIONS = {
 _DISMISS_QUESTION = "Their newer passwords and keys are discarded. Dismiss these findings?"
 _REPAIR_QUESTION = "Applications that use what is revoked or retired lose access. Repair these findings?"
 _KEEP_QUESTION = (
-    "{path} had been removed as a whole. Keep it? With yes, all its keys and credentials keep working, even those that"
-    " were revoked before its removal. With no, they are retired. Type yes or no: "
+    "{path} had been removed as a whole. Keep it? With yes, all its keys, credentials and users keep working, even"
+    " those that were revoked or deleted before its removal. With no, its keys, tokens and secret IDs are retired, but"
+    " its users can log in until you remove it again. Type yes or no: "
 )
 _RETIRES_REMOVAL = (
-    "{path} had been removed as a whole, so its keys and credentials are retired. If you need it, restore the snapshot"
-    " again, and first run the command with -keep-restored -prefix={path}"
+    "{path} had been removed as a whole, so its keys, tokens and secret IDs are retired. Its users can log in until you"
+    " remove it again. If you need it, restore the snapshot again, and first run the command with -keep-restored"
+    " -prefix={path}"
 )
 
 
@@ -121,7 +125,8 @@ def repair(
         if discards:
             differences = report.differences if keep_restored else []
             changes = report.changes if keep_restored else []
-            _dismiss(app, client, [*findings, *differences], changes, yes=yes)
+            unlisted = keep_restored and report.has_unlisted and not prefix
+            _dismiss(app, client, [*findings, *differences], changes, unlisted=unlisted, yes=yes)
         else:
             differences = _repair(app, client, report, options, prefix, yes=yes)
             changes = []
@@ -145,14 +150,20 @@ def repair(
         raise click.exceptions.Exit(_EXIT_INCOMPLETE)
 
 
-def _dismiss(app: App, client: Client, findings: Sequence[Entry], changes: Sequence[Entry], *, yes: bool) -> None:
+def _dismiss(
+    app: App, client: Client, findings: Sequence[Entry], changes: Sequence[Entry], *, unlisted: bool, yes: bool
+) -> None:
+    ids = [entry["id"] for entry in (*findings, *changes)]
     if findings:
         click.echo(format_findings(findings), err=True)
     if changes:
         click.echo(format_changes(changes), err=True)
-    if findings or changes:
+    if unlisted:
+        click.echo(UNLISTED_ADVICE, err=True)
+        ids.append(UNLISTED)
+    if ids:
         app.confirm(_DISMISS_QUESTION, yes=yes)
-    _send(app, client, "dismiss", _as_requests(entry["id"] for entry in (*findings, *changes)))
+    _send(app, client, "dismiss", _as_requests(ids))
 
 
 def _repair(
@@ -189,8 +200,9 @@ def _as_requests(ids: Iterable[str]) -> list[dict[str, Any]]:
 
 def _show(app: App, report: Report, result: dict[str, Any], text: str) -> None:
     listed = {"differences": report.differences, "changes": report.changes, "hidden_changes": report.hidden_changes}
+    lists_all = report.is_complete and not report.has_unlisted
     app.print_target()
-    app.show(result | listed, lambda: text)
+    app.show(result | listed | {"lists_all_changes": lists_all}, lambda: text)
 
 
 def _warn(app: App, warnings: Sequence[str]) -> None:

@@ -16,6 +16,15 @@ Entry = Mapping[str, Any]
 
 PATH = "sys/restore-repair"
 
+UNLISTED = "unlisted"
+"""The ID that dismisses the changes which a restore did not list."""
+
+UNLISTED_ADVICE = (
+    "The repair cannot know all that a restore undid, because an older release made it, or the replaced state could\n"
+    "not be compared. A deleted user may be able to log in. Review the users, entities, groups, policies and\n"
+    "subscriptions, or search the audit log for their changes after the snapshot."
+)
+
 _EFFECTS = ("revived", "rewound", "removed")
 _DIFFERENCE_ADVICE = (
     "To repeat them, add -adopt-keys (adopt), -retire-revived (retire), or -recover-as=NAME with -prefix (recover).\n"
@@ -39,6 +48,8 @@ class Report:
     obsolete: list[str] = field(default_factory=list)
     is_complete: bool = True
     """False if the replaced state could not be compared, or the node lists no undone changes."""
+    has_unlisted: bool = False
+    """Whether the cluster reports that a restore's changes are not all listed, until that is dismissed."""
 
     def list_repeated_changes(self) -> list[str]:
         """Return the IDs of the obsolete changes. Until they are deleted, a later write can list them again."""
@@ -66,6 +77,7 @@ def read_report(client: Client, prefix: str, *, needs_differences: bool = False)
         report.obsolete.extend(page["obsolete"])
         ids = [*page["obsolete"], *(finding["id"] for finding in page["findings"])]
         report.is_complete &= "changes" in page and "uncompared" not in ids
+        report.has_unlisted |= not page.get("lists_all_changes", True)
         if not (after := page["next"]):
             break
     kinds = list(dict.fromkeys(finding["kind"] for finding in report.findings))
@@ -102,7 +114,9 @@ def format_report(report: Report, findings: Sequence[Entry], outcome: str = "", 
             f"Undone changes that your policies or a locked namespace hide: {report.hidden_changes:,}. They may revive"
             " access: list them with a token that may read their paths."
         )
-    if not report.is_complete:
+    if report.has_unlisted:
+        parts.append(f"{UNLISTED_ADVICE}\nThen run the command with -keep-restored, and without -prefix.")
+    elif not report.is_complete:
         parts.append("Not all changes are listed: review the users, entities, policies and subscriptions yourself.")
     nothing = f"Nothing below {prefix} needs to be repaired." if prefix else "Nothing needs to be repaired."
     return "\n\n".join(filter(None, parts)) or nothing

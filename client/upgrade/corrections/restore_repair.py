@@ -8,7 +8,8 @@ CORRECTIONS = (
         area="undone changes",
         change="`snapshot repair` also lists the users, policies, subscriptions and other objects that a restore"
         " changed, with the same exit codes. `attention` has an item, and `HoldfastRestoreNotRepaired` fires, until"
-        " revived access is removed again or dismissed. A restore by 0.8.0 has no such list",
+        " revived access is removed again or dismissed. After a restore by 0.7.0 or 0.8.0, which has no such list, it"
+        ' says so instead of "Nothing needs to be repaired", until `-keep-restored`',
         action="After a restore, repeat the listed changes, and then run `snapshot repair -keep-restored`",
         reason="security",
         advisories=("HF-212",),

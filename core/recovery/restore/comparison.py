@@ -46,6 +46,7 @@ from holdfast.core.recovery.restore.records import (
     RetainedMount,
     fingerprint,
 )
+from holdfast.core.recovery.restore.undone_coverage import LISTED_PATH, lists_all_changes
 from holdfast.core.recovery.restore.undone_search import UndoneSearch
 from holdfast.proto.errors import FailedPrecondition, Sealed
 from holdfast.storage.paths import local_path
@@ -166,7 +167,11 @@ class Comparison:
             merged_paths=search.paths,
             passwords=self._changed_passwords,
             amended=self.writes,
+            saved=self._position.saved,
+            now=self._now,
         ).run()
+        if self.is_complete and await lists_all_changes(self._replaced()):
+            self.writes[LISTED_PATH] = self._restore.branch
 
     @contextmanager
     def _tolerating_errors(self) -> Iterator[None]:

@@ -52,6 +52,7 @@ from holdfast.core.recovery.restore.records import (
 )
 from holdfast.core.recovery.restore.report import UNCOMPARED, Action, load_finding, load_lease
 from holdfast.core.recovery.restore.undone import UNDONE_FOLDERS
+from holdfast.core.recovery.restore.undone_coverage import UNLISTED, dismiss_unlisted, lists_all_changes
 from holdfast.core.recovery.restore.undone_report import UndoneReport, load_open_change
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Sealed
 from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
@@ -137,7 +138,11 @@ class RepairEngine:
                 findings.append({"id": finding_id, "action": finding.action.value, **fields})
             else:
                 obsolete.append(finding_id)
-        visible = {"changes": list(filter(None, changes)), "hidden_changes": changes.count(None)}
+        visible = {
+            "changes": list(filter(None, changes)),
+            "hidden_changes": changes.count(None),
+            "lists_all_changes": await lists_all_changes(txn),
+        }
         return Response(
             data={"findings": findings, "differences": differences, **visible, "obsolete": obsolete, "next": cursor}
         )
@@ -145,6 +150,9 @@ class RepairEngine:
     async def _dismiss(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
         for finding_id in ctx.data["ids"] or ():
+            if finding_id == UNLISTED:
+                await dismiss_unlisted(txn)
+                continue
             if finding_id != UNCOMPARED and _folder_of(finding_id, "ids") in (LEASES, MOUNTS):
                 raise InvalidArgument(
                     "a lease or its retained settings cannot be dismissed: repair them, or force the revocation",

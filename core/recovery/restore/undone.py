@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import enum
 import hashlib
+from datetime import datetime
 
 import msgspec
 
@@ -65,6 +66,8 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
     """The digest of its record as the restore left it."""
     was_disabled: bool = False
     """Whether it is an entity that the restore enabled."""
+    found: datetime | None = None
+    """For a mount or namespace: when the restore compared it."""
     format: int = FORMAT
 
     @property
@@ -78,6 +81,11 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
     def is_whole_removal(self) -> bool:
         """Whether it is a mount or namespace that the restore brought back with all its contents."""
         return bool(self.entry) and self.effect is Effect.REVIVED
+
+    @property
+    def has_uncompared_contents(self) -> bool:
+        """Whether it is a mount or namespace that one restore removed, and another brought back from before that."""
+        return bool(self.entry) and self.real == UNKNOWN
 
     def locate(self, txn: Transaction) -> str:
         """Return where it is stored. Clients see the digest, so it is salted with an encrypted name."""

@@ -115,6 +115,8 @@ def _describe_effect(change: UndoneChange) -> str:
         return f"a removed person is back, because the entity had been disabled: {_describe_removal(change)}"
     if change.is_whole_removal:
         return "it had been removed as a whole, and is back with all its contents"
+    if change.has_uncompared_contents:
+        return "an earlier restore had removed it, so its contents could not be compared: review them yourself"
     return _DETAILS_BY_KIND.get((change.kind, change.effect), _DETAILS[change.effect])
 
 

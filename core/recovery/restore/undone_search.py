@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from datetime import datetime
 
 import msgspec
 from msgspec.structs import replace
@@ -68,6 +69,8 @@ class _Area:
     affects_access: bool
     rules: Sequence[MergeRule] = ()
     mount: Mount | None = None
+    describes_namespaces: bool = False
+    """Whether a record that only one state has belongs to a namespace, which is a change already."""
 
 
 @dataclass(kw_only=True, repr=False)
@@ -85,6 +88,9 @@ class UndoneSearch:
     """The storage paths of the records that have a finding for their password, or had one in the replaced state."""
     amended: Container[str]
     """The storage paths that the comparison has written."""
+    saved: datetime
+    """The snapshot's time, which is rounded down to a second."""
+    now: datetime
     _changes: dict[tuple[str, str], UndoneChange] = field(init=False, default_factory=dict)
     """By record and entry."""
     _names: ObjectNames = field(init=False)
@@ -116,8 +122,13 @@ class UndoneSearch:
             return
         self._changes.pop(key, None)
         change = replace(earlier, restored=await earlier.read_digest(self.snapshot.begin()))
+        if earlier.effect is Effect.REMOVED and change.restored != ABSENT and self._is_saved_before(earlier.found):
+            change = replace(change, real=UNKNOWN)  # only that restore's safety copy has the real contents
         if change.restored != change.real and await change.is_open(self.snapshot.begin()):
             self._changes[key] = change
+
+    def _is_saved_before(self, time: datetime | None) -> bool:
+        return time is not None and self.saved < time.replace(microsecond=0)
 
     # Tables
 
@@ -140,7 +151,7 @@ class UndoneSearch:
     async def _compare_entry(self, change: UndoneChange) -> None:
         change = await self._with_digests(change)
         if change.real != change.restored:
-            self._changes[change.record, change.entry] = change
+            self._changes[change.record, change.entry] = replace(change, found=self.now)
 
     async def _with_digests(self, change: UndoneChange) -> UndoneChange:
         real = await change.read_digest(self.replaced.begin())
@@ -176,6 +187,7 @@ class UndoneSearch:
                     path=scope.path + _API_PATHS.get(name, f"sys/{name}/"),
                     affects_access=name in _ACCESS_AREAS,
                     rules=(NAMED_KEYS,) if name == "identity" else (),
+                    describes_namespaces=name == "namespace",
                 )
         yield _Area(prefix=f"{tokens_prefix(scope)}/role", path=f"{scope.path}auth/token/roles/", affects_access=True)
         if scope.is_root:
@@ -197,8 +209,11 @@ class UndoneSearch:
         async for storage_path, path in self._scan_differing(area):
             with self.tolerating_errors():
                 record = await self.replaced.begin().get(storage_path)
-                if storage_path in self.amended or record == await self.snapshot.begin().get(storage_path):
+                restored = await self.snapshot.begin().get(storage_path)
+                if storage_path in self.amended or record == restored:
                     continue  # a data key rotation rewrites every record
+                if area.describes_namespaces and None in (record, restored):
+                    continue
                 number = next((number for number, rule in enumerate(area.rules) if rule.owns(path)), None)
                 is_secret = number is not None and area.rules[number].kind == "secret"  # its rule knows all its parts
                 if not is_secret and (found := await self._names.find(storage_path)) is not None:

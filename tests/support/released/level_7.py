@@ -84,6 +84,8 @@ def check_second_restore(node: Node, snapshot: Path, facts: dict[str, Any]) -> N
     def read_steps() -> list[list[str]]:
         return sorted([one["action"], one["path"]] for one in read_differences(node))
 
+    repair = "operator", "raft", "snapshot", "repair", "-yes"
+    assert "cannot know" in node.run(*repair, "-dry-run"), "the release has stored no list of undone changes"
     node.run("operator", "raft", "snapshot", "restore", "-yes", "-skip-safety-copy", str(snapshot))
     steps = facts[snapshot.stem]
     assert read_steps() == steps
@@ -94,3 +96,5 @@ def check_second_restore(node: Node, snapshot: Path, facts: dict[str, Any]) -> N
     assert not any(is_valid(node, token) for token in facts["tokens"])
     for key, ciphertext in facts["ciphertexts"].items():
         assert node.write(f"transit/decrypt/{key}", ciphertext=ciphertext)["plaintext"] == PLAIN, key
+    assert "cannot know" in node.run(*repair, "-keep-restored", "-prefix=transit")
+    assert "cannot know" not in node.run(*repair, "-keep-restored")

@@ -3,12 +3,15 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
+from unittest import mock
 
 import pytest
 from support.virtual.restored_sites import REPAIR, read, reported, restore, run_with_plugins, save
-from support.virtual.simulated_sites import Site
+from support.virtual.simulated_sites import DR, Site
 
 from holdfast.auth.userpass import UserpassMethod
+from holdfast.core.recovery.restore.comparison import Comparison
+from holdfast.core.recovery.restore.undone_search import UndoneSearch
 from holdfast.engines.transit import TransitEngine
 
 BOB = "auth/people/users/bob"
@@ -214,3 +217,87 @@ def test_differences_name_the_removal_that_ended_them() -> None:
         ]
 
     run(test)
+
+
+@pytest.mark.parametrize("base", ["", "team/"])
+def test_mount_or_namespace_that_an_earlier_restore_removed_is_listed_as_not_compared(base: str) -> None:
+    async def test(site: Site) -> None:
+        await site.write("secret/data/first", data={})
+        too_old = await save(site)
+        await site.write("sys/namespaces/team")
+        ids = await populate(site, base)
+        snapshot = await save(site)
+        await send(site, base, CASES["deleted user"], ids)
+        await asyncio.sleep(30)
+        await restore(site, too_old)
+        for _ in range(2):
+            await restore(site, snapshot)
+            changes = {change["path"]: change for change in (await read_changes(site))[0]}
+            change = changes[base or "auth/people/"]
+            assert (change["effect"], change["affects_access"]) == ("rewound", True)
+            assert "could not be compared" in change["detail"]
+            assert await reported(site) == [REPAIR]
+
+    run(test)
+
+
+def test_return_to_the_safety_copy_lists_no_mount_or_namespace_that_the_restore_had_removed() -> None:
+    async def test(site: Site) -> None:
+        await site.write("secret/data/first", data={})
+        too_old = await save(site)
+        await site.write("sys/namespaces/team")
+        await populate(site)
+        await asyncio.sleep(30)
+        await restore(site, too_old)
+        (file,) = site.cluster.running_node().base.data_dir.glob("safety-copies/*.hfsnap")
+        safety_copy = file.read_bytes()
+        await restore(site, too_old)
+        await restore(site, safety_copy)
+        assert await listed(site) == set()
+
+    run(test)
+
+
+@pytest.mark.parametrize("cause", ["older release", "damage"])
+def test_list_is_incomplete_after_a_restore_without_one_until_that_is_dismissed(cause: str) -> None:
+    async def is_complete(site: Site) -> bool:
+        return bool((await read(site, REPAIR))["lists_all_changes"])
+
+    async def test(site: Site) -> None:
+        await populate(site)
+        await restore(site, await save(site))
+        assert await is_complete(site)
+        snapshot = await save(site)
+        await delete(site, BOB)
+        if cause == "damage":
+            fault = mock.patch.object(UndoneSearch, "_compare_area", side_effect=ValueError)
+        else:
+            fault = mock.patch.object(Comparison, "_keep_differences")
+        with fault:
+            await restore(site, snapshot)
+        await site.write(f"{REPAIR}/apply", ids=["uncompared"])
+        assert (await listed(site), await is_complete(site)) == (set(), False)
+        await restore(site, snapshot)
+        assert not await is_complete(site)
+        await site.write(f"{REPAIR}/dismiss", ids=["unlisted"])
+        assert await is_complete(site)
+        await restore(site, snapshot)
+        assert await is_complete(site)
+
+    run(test)
+
+
+def test_promoted_secondary_of_a_restored_cluster_has_its_complete_list() -> None:
+    async def test(site: Site, secondary: Site) -> None:
+        await secondary.follow(site)
+        await populate(site)
+        snapshot = await save(site)
+        await delete(site, BOB)
+        await restore(site, snapshot)
+        await asyncio.sleep(60)
+        site.cluster.crash()
+        await secondary.recover(f"{DR}/secondary/promote", force=True)
+        assert await listed(secondary) == {f"revived {BOB}"}
+        assert (await read(secondary, REPAIR))["lists_all_changes"]
+
+    run_with_plugins(test, TransitEngine, UserpassMethod, count=2)
