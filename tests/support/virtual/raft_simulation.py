@@ -61,6 +61,7 @@ TIMES = Timing(
     away_s=0.4,
     disk_stall_s=0.6,
     challenge_s=0.3,
+    meeting_s=0.3,
     round_trip_window_s=0.05,
     slow_sync_s=0.02,
     disk_probe_s=0.1,
