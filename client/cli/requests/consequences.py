@@ -79,7 +79,6 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "operator": "seal",
         "operator raft join-token": "revoke",
         "operator replication": "revoke-secondary",
-        "person": "remove",
         "token": "revoke",
     },
     Consequence.AUTHENTICATES: {"": "auth login", "token": "renew"},
