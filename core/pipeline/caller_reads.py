@@ -28,7 +28,12 @@ class CallerReads:
     async def __call__(self, lookup: Lookup, state: Transaction | None) -> Response:
         """See `ActionContext.read_as_caller`."""
         request = msgspec.structs.replace(
-            self.request, operation=lookup.operation, path=lookup.path, data=dict(lookup.data), request_id=None
+            self.request,
+            operation=lookup.operation,
+            path=lookup.path,
+            data=dict(lookup.data),
+            request_id=None,
+            as_stored=False,  # a gateway cannot encode stored JSON that is nested in another response
         )
         call = self.intake.accept(request, kind=CallKind.DELEGATED)
         return await self.intake.audited(call, self._read(call, state))

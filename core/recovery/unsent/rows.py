@@ -111,7 +111,11 @@ async def read_encrypted(
     name = secret.changed.path
     version = (secret.changed.summary or {})["version"]
     lookup = Lookup(f"{secret.path.removesuffix(name)}data/{name}", data={"version": str(version)})
-    response = await read(lookup, await open_unsent_state(retained, begin))
+    try:
+        response = await read(lookup, await open_unsent_state(retained, begin))
+    except PermissionDenied as error:
+        needed = f"permission to read {lookup.path}, and to decrypt with the key"
+        raise PermissionDenied(f"the secret has a transit key, so you also need {needed}: {error.message}") from None
     return {"data": (response.data or {})["data"], "version": version, "epoch": secret.epoch}
 
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 import pytest
 from support.node.core_node import CoreNode
 from support.node.failover import Failover
 
+from holdfast.common import json_codec
 from holdfast.core.pipeline.caller_reads import CallerReads
-from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 from holdfast.server.plugins import ENGINES
 
 Row = dict[str, Any]
@@ -67,11 +69,17 @@ async def force(sites: Failover, row: Row) -> None:
     assert [applied["id"] for applied in result.applied] == [row["id"]]
 
 
-async def read_sides(sites: Failover, row: Row, token: str = "") -> Row:
+def read_as(sites: Failover, token: str) -> CallerReads:
+    """Both gateways set `as_stored` in every read."""
     paris = sites.paris
     request = paris.request("read", "sys/replication/dr/unsent", token=token or paris.token)
-    reads = CallerReads(paris.core._intake, paris.core._admission, request)
-    return await sites.unsent.read_change(row["path"], row["id"], reads)
+    return CallerReads(paris.core._intake, paris.core._admission, msgspec.structs.replace(request, as_stored=True))
+
+
+async def read_sides(sites: Failover, row: Row, token: str = "") -> Row:
+    sides = await sites.unsent.read_change(row["path"], row["id"], read_as(sites, token))
+    json_codec.dumps(sides)  # raises TypeError if a gateway could not send them
+    return sides
 
 
 async def diverge(kind: Kind) -> Failover:
@@ -220,6 +228,35 @@ async def test_read_shows_only_what_the_present_policies_allow() -> None:
         sides = await read_sides(sites, await row_at(sites, path), token)
         assert sides["unsent"]["data"] is sides["primary"]["data"] is None
         assert "permission denied" in sides["unsent"]["error"]
+
+
+@pytest.mark.parametrize("version", ["1", "2"])
+@pytest.mark.parametrize("size", [1, 20_000])
+async def test_read_shows_both_values_of_a_secret(version: str, size: int) -> None:
+    sites = await Failover.start()
+    await write(sites.london, "sys/mounts/kv", type="kv", options={"version": version})
+    await sites.promote()
+    path = "kv/db" if version == "1" else "kv/data/db"
+    nodes = {"unsent": sites.london, "primary": sites.paris}
+    for side, node in nodes.items():
+        values = {str(number): side for number in range(size)}
+        await write(node, path, **(values if version == "1" else {"data": values}))
+    sides = await read_sides(sites, await row_at(sites, "kv/db"))
+    for side, node in nodes.items():
+        assert sides[side]["data"] == await node.ask("read", path)
+
+
+async def test_denied_read_of_an_encrypted_secret_names_what_it_needs() -> None:
+    sites = await Failover.start()
+    london = sites.london
+    await write(london, "sys/mounts/transit", type="transit")
+    await write(london, "transit/keys/k")
+    await write(london, "secret/metadata/db", key="transit/k")
+    token = await london.token_by("auth/token/create", {"policies": ["default"]})
+    await sites.promote()
+    await write(london, "secret/data/db", data={"v": "london"})
+    with pytest.raises(PermissionDenied, match="permission to read secret/data/db"):
+        await sites.unsent.read_secret("secret/db", read_as(sites, token))
 
 
 async def test_every_row_is_readable_and_previewed_as_it_is_applied() -> None:
