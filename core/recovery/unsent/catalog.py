@@ -37,6 +37,7 @@ from holdfast.core.recovery.unsent import credentials, tables
 from holdfast.core.recovery.unsent.change import Change, Plan, plan_records
 from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.core.recovery.unsent.objects import group_by_object
+from holdfast.core.recovery.unsent.removals import as_removal
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.transit_keys import TransitKeys
 from holdfast.core.removal import records as removals
@@ -164,6 +165,8 @@ class Catalog:
                 found += await self._of_leases(paths, txn)
             elif area == STATE_PATH:
                 found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
+            elif name == removals.REMOVALS_NAME:
+                found += map(self._of_removal, self._of_core(area, scope, name, paths))
             elif name not in (MOUNTS_NAME, TABLE_NAME, *_NOT_CHANGES):
                 found += self._of_core(area, scope, name, paths)
         found.sort(key=lambda change: (not change.orphans, not change.is_deletion, change.path))
@@ -430,6 +433,11 @@ class Catalog:
             )
             for lease_id in dict.fromkeys(changed + await credentials.find_covered(self._retained, jobs, txn))
         ]
+
+    def _of_removal(self, change: Change) -> Change:
+        namespace_id, _, entity_id = change.path.rpartition("/")[2].partition(".")
+        scope = next((scope for scope in self._scopes.values() if scope.id == namespace_id), None)
+        return change if scope is None else as_removal(change, scope, entity_id)
 
     def _of_core(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
         """Group unreplicated system records into changes that can be re-applied independently.

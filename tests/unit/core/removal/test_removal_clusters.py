@@ -139,6 +139,33 @@ def test_removal_that_a_failover_lost_is_carried_out_once_it_is_applied() -> Non
     run_sites(test)
 
 
+def test_unsent_removal_is_listed_as_a_revocation_and_waits_for_its_entity() -> None:
+    async def test(london: Site, berlin: Site) -> None:
+        await add_people(london)
+        await berlin.follow(london, DR)
+        await log_in(london)
+        await asyncio.sleep(5)
+        london.disconnect(berlin)
+        ann = await start(london)
+        await berlin.recover(f"{DR}/secondary/promote")
+        user = await log_in(berlin)
+        london.cluster.network.cut.clear()
+        await london.until(lambda status: status.get("whole") and status["has_unsent"])
+        (row,) = (await london.write(UNSENT, path=REMOVAL, detailed=True))["skipped"]
+        assert not (await london.write(UNSENT, id=row["id"], force=True))["applied"]
+        assert (row["action"], row["status"]) == ("revoke", "blocked")
+        assert "(ann)" in row["name"]
+        assert f"identity/entity/id/{ann}" in row["reason"]
+
+        await london.write(UNSENT, path=f"identity/entity/id/{ann}", force=True)
+        assert (await london.write(UNSENT, id=row["id"], force=True))["applied"]
+        await reach(berlin, ann, "complete")
+        await enable(berlin, ann)
+        assert not await is_accepted(user)
+
+    run_sites(test)
+
+
 def test_next_leader_carries_out_the_removal() -> None:
     async def test(leader: Site, follower: Site, _other: Site) -> None:
         await add_people(leader)
