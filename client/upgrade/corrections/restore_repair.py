@@ -12,7 +12,7 @@ CORRECTIONS = (
         ' says so instead of "Nothing needs to be repaired", until `-keep-restored`',
         action="After a restore, repeat the listed changes, and then run `snapshot repair -keep-restored`",
         reason="security",
-        advisories=("HF-212",),
+        advisories=("HF-205",),
         wider_access="",
         check="your restore procedure",
     ),

@@ -12,7 +12,7 @@ CORRECTIONS = (
         " its rows unless a request has `detailed=true`",
         action="Force one row with `unsent apply -force -id=ID`. A path still selects everything below it",
         reason="security",
-        advisories=("HF-209",),
+        advisories=("HF-204",),
         wider_access="A user, role or secret ID that the old primary created works after `unsent apply`, even if its"
         " mount has a conflict",
         check="your failover procedure",
