@@ -20,7 +20,7 @@ MUTANTS = (
     Mutant(
         "blank_networks_allow_every_address",
         "an unset variable removes a role's network restriction",
-        Edit("core/plugin/forms.py", "Networks", "IfEmpty.EVERYTHING", "IfEmpty.NOTHING"),
+        Edit("core/plugin/forms.py", "Networks", "None = IfEmpty.EVERYTHING", "None = IfEmpty.NOTHING"),
         _SAMPLE,
     ),
     Mutant(
