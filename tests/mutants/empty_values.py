@@ -20,7 +20,12 @@ MUTANTS = (
     Mutant(
         "blank_networks_allow_every_address",
         "an unset variable removes a role's network restriction",
-        Edit("core/plugin/forms.py", "Networks", "None = IfEmpty.EVERYTHING", "None = IfEmpty.NOTHING"),
+        Edit(
+            "core/plugin/forms.py",
+            "Networks",
+            "if_empty: IfEmpty | None = IfEmpty.EVERYTHING",
+            "if_empty: IfEmpty | None = IfEmpty.NOTHING",
+        ),
         _SAMPLE,
     ),
     Mutant(

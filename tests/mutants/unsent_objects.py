@@ -15,7 +15,12 @@ MUTANTS = (
     Mutant(
         "absent_object_is_taken_for_new",
         "an entity or a group that the new primary has deleted returns without -force",
-        Edit("core/plugin/internal/merging.py", "Merge.are_new", "return self.context.after_restore", "return True"),
+        Edit(
+            "core/plugin/internal/merging.py",
+            "Merge.are_new",
+            "bool(origins) and all(map(self.context.is_new, origins))",
+            "True",
+        ),
         (f"{_TEST}objects_that_the_primary_deleted_return_only_with_force",),
     ),
     Mutant(
