@@ -106,4 +106,4 @@ async def _adopt(merge: Merge, other: Authority, *, as_default: bool) -> None:
             await authorities.store(merge.serving, other)
 
 
-MERGE_RULES = (MergeRule(kind="key", owned=("ca", "issuers/"), split=_split, merge=_merge),)
+MERGE_RULES = (MergeRule(kind="key", owned=("ca", "issuers/"), split=_split, merge=_merge, has_several_keys=True),)

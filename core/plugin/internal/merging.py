@@ -256,6 +256,8 @@ class MergeRule:
     """Returns whether a record that the rule does not own must not be copied either."""
     check_decrypts: Callable[[MergeContext, StorageView, str, bytes], Awaitable[None]] | None = None
     """Decrypts with a named key. Raises InvalidArgument only if the key has other material than the ciphertext's."""
+    has_several_keys: bool = False
+    """Whether one object has independent keys, so that the deletion of one says nothing about the others."""
     copies_unprotected: bool = False
     """Whether `unsent apply` copies even the owned records, unless `protects` objects."""
     retires_unforced: bool = False

@@ -210,7 +210,11 @@ class DifferenceSearch:
             steps = [step for step, _ in (await self._plan(self.snapshot, rule, difference, changed)).remaining]
             if all(is_retired and step is Step.RETIRE for step in steps):
                 return False
-            if Step.RETIRE in steps and not rule.retires_unforced and self._was_adopted(difference.mount, changed):
+            if (
+                Step.RETIRE in steps
+                and not rule.retires_unforced
+                and self._was_adopted(rule, difference.mount, changed)
+            ):
                 difference = difference.as_unordered()
             digest, stored = difference.encode(self.snapshot.begin(), changed.records)
             if Step.ADOPT in steps and self.snapshot.prefix_of(difference.mount):
@@ -220,12 +224,14 @@ class DifferenceSearch:
             return True
         return False  # type: ignore[unreachable]  # an error was tolerated
 
-    def _was_adopted(self, mount: MountRef, changed: ChangedObject) -> bool:
+    def _was_adopted(self, rule: MergeRule, mount: MountRef, changed: ChangedObject) -> bool:
         """Return whether an object may be disabled only because a repair adopted it so, from the snapshot's history."""
-        if self.past.order is not Order.DIVERGED or None in changed.records.values():
+        written = [path for path, record in changed.records.items() if record is not None]
+        is_deleted = len(written) < len(changed.records) and not rule.has_several_keys
+        if self.past.order is not Order.DIVERGED or is_deleted:
             return False
         draft = Draft(self.replaced.begin, mount.prefix)
-        return any(self.past.rewound.was_adopted(draft.locate(path)) for path in changed.records)
+        return any(self.past.rewound.was_adopted(draft.locate(path)) for path in written)
 
     async def _plan(self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject) -> MergePlan:
         context = replace(

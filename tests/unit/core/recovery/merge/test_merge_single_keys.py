@@ -89,6 +89,26 @@ async def test_revived_and_adopted_ssh_cas_sign_only_once_enabled(site: Site) ->
 
 
 @on_one_node
+async def test_ssh_issuer_that_was_adopted_disabled_is_not_retired_after_a_further_restore(site: Site) -> None:
+    await site.write("sys/mounts/ssh", type="ssh")
+    for name in ("default-ca", "deleted"):
+        await site.write(f"ssh/issuers/import/{name}", key_type="ed25519")
+    first = await save(site)
+    await asyncio.sleep(2)
+    await site.write("ssh/issuers/import/later", key_type="ed25519")
+    role = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*", "default_user": "a"}
+    await site.write("ssh/roles/r", issuer_ref="later", **role)
+    second = await save(site)
+    await delete(site, "ssh/issuer/deleted")
+    await restore(site, first)
+    await repair(site)
+    await delete(site, "ssh/issuer/deleted")
+    await restore(site, second)
+    assert set(await repair(site)) == {"manual"}
+    await site.write("ssh/issue/r", key_type="ed25519")
+
+
+@on_one_node
 async def test_revived_and_adopted_pki_keys_get_an_issuer_only_once_enabled(site: Site) -> None:
     await site.write("sys/mounts/pki", type="pki")
     root = {"common_name": "ca", "ttl": "1h"}
