@@ -334,7 +334,11 @@ def update_primary(
         if secondary_token is not None or not primary_cluster_address.strip():
             raise LocalError("give either TOKEN, or an address in -primary-cluster-address.", field="TOKEN")
         moved = {"update_primary_addrs": [primary_cluster_address], **_operation(dr_operation_token, performance)}
-        _change(app, "secondary/update-primary", moved, performance=performance)
+        with app.grpc_client() as client:
+            state = change(client, "secondary/update-primary", moved, base=_base(performance))
+        # The status would still show the failure to reach the old address.
+        found = f"Success! The primary responded at {primary_cluster_address}. Replication resumes within seconds."
+        app.show({"data": dict(state)}, lambda: found)
         return
     piped = (secondary_token, dr_operation_token).count("-")
     parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | _given(

@@ -77,13 +77,18 @@ def test_enable_secondary_returns_once_the_data_is_copied(monkeypatch: pytest.Mo
         at_paris = Holdfast(dataclasses.replace(paris, token=london.token))
         eventually(lambda: "Failure Tolerance" in at_paris.run("status").out, "a DR secondary shows its tolerance")
 
+        with paris.client() as client:
+            operation = f"-dr-operation-token={replication.operation_token(client, paris.shares)}"
+        address = london.cluster.nodes[0].cluster_address
+        moved = Holdfast(paris)(f"operator replication update-primary {operation} -primary-cluster-address={address}")
+        assert f"The primary responded at {address}" in moved
+
         london.cluster.nodes[0].kill()
         monkeypatch.setattr(replication, "FAILING_POLLS_MAX", 2)
         with paris.client() as client:
             eventually(lambda: client.logical.read(f"{replication.DR}/status").data["trouble"], "the loss is noticed")
             with pytest.raises(replication.FailedPrecondition, match="has no current copy"):
                 replication.finish_copy(client)
-            operation = f"-dr-operation-token={replication.operation_token(client, paris.shares)}"
         detached = Holdfast(paris).run(f"operator replication update-primary {operation} -", stdin="")
         assert detached.code == 0
         assert "the token was empty" in detached.err
