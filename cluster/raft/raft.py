@@ -788,6 +788,16 @@ class Raft(Chassis):
         """Whether this node is a voter in the current configuration."""
         return self.node_id in self.log.configurations.voters
 
+    @property
+    def _may_still_be_voter(self) -> bool:
+        """Whether the change that took this node's vote is not known to be committed (thesis 4.2.2).
+
+        The others may lack that entry and need this node's vote, which its longer log denies them. So it campaigns,
+        without counting itself, and steps down once the change is committed.
+        """
+        configurations = self.log.configurations
+        return self.commit < configurations.index and self.node_id in configurations.previous.voters
+
     def _reset_election_timer(self, now_s: float) -> None:
         self.election_deadline_s = now_s + self._SyncObj__generateRaftTimeout()
 
@@ -901,7 +911,7 @@ class Raft(Chassis):
         self.leader_id = ""
         if self._disk_is_stalled(now_s):
             return
-        if not (self.is_voter and self.outdated.may_lead):
+        if not ((self.is_voter or self._may_still_be_voter) and self.outdated.may_lead):
             for voter in self._other_voters():
                 self._send(voter, PreVote(term=0, last_index=0, last_term=0))
             return

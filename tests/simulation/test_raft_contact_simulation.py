@@ -132,6 +132,23 @@ def test_nodes_that_were_removed_together_seal(is_healed: bool) -> None:
     assert cluster.find_unsealed_after_grace() == "ab"
 
 
+@pytest.mark.parametrize("stays", [False, True], ids=["removal", "demotion"])
+def test_leader_of_two_completes_its_own_removal_after_a_partition(stays: bool) -> None:
+    """Only "a" has the change, so it neither is a voter in its own log nor votes for "b"."""
+    cluster = Cluster("ab")
+    world = cluster.world
+    world.network.separate("a")
+    cluster.leader.change_members(
+        lambda members: members.with_vote("a", voter=False) if stays else members.without("a"), lambda _result: None
+    )
+    world.run(2)
+    assert world.leader() is None
+    world.network.heal()
+    remaining = world.processes["b"].machine
+    assert world.run(5, until=lambda: remaining.ready)
+    assert remaining.log.configurations.voters == ("b",)
+
+
 def test_member_that_missed_a_removal_counts_the_current_voters() -> None:
     cluster = Cluster("abcd")
     network = cluster.world.network

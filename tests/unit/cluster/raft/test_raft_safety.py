@@ -510,9 +510,8 @@ def test_learner_requests_membership_but_never_campaigns() -> None:
     node = SingleMachine("abc", node_id="a")
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
-    node.append(
-        [follow(first, term=1, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)], previous=first, term=1
-    )
+    demotion = follow(first, term=1, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)
+    node.append([demotion], previous=first, term=1, commit=demotion.index)
     node.advance(5.0)
     assert node.take(PreVote, "c")[-1] == PreVote(term=0, last_index=0, last_term=0)
     for peer in "bc":
