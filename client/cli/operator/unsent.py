@@ -15,11 +15,12 @@ from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.errors import EXIT_REMOTE
 from holdfast.client.cli.output.formats import plain, table
 from holdfast.client.replication import DR
-from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 _UNSENT = f"{DR}/unsent"
 _PAGE_SIZE = 1000
 _OUTDATED = "this cluster runs an older version: upgrade it"
+_UNSUPPORTED = "the request has an unsupported parameter"
 
 _id_option = click.option(
     "--id", "change_id", metavar="ID", help="Select only the change with this ID in `unsent list`."
@@ -184,9 +185,16 @@ def _send_detailed(
     try:
         return send(detailed), detailed
     except FailedPrecondition as error:
-        result = send(parameters)
-        app.caution(f"All users or roles of a mount are one change. {error.message}")
-        return result, parameters
+        reason = error.message
+    except InvalidArgument as error:
+        if not error.message.startswith(_UNSUPPORTED):
+            raise
+        if parameters.keys() & {"id", "preview"}:
+            raise FailedPrecondition(_OUTDATED) from None
+        reason = "This cluster runs an older version."
+    result = send(parameters)
+    app.caution(f"All users or roles of a mount are one change. {reason}")
+    return result, parameters
 
 
 def _load_changes(app: App, selection: Mapping[str, str]) -> list[Mapping[str, Any]]:
