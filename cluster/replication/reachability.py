@@ -3,7 +3,7 @@
 A secondary dials its primary, so nothing uses the secondary's address until a failover reverses the roles. The
 secondary therefore has its primary call back, and reports the result to all of the primary's nodes.
 
-A secondary takes a new address for its primary unasked only if it has never copied from that primary's tenure.
+A secondary takes a new address for its primary unasked only if it has never reached that primary in its tenure.
 Otherwise a copy of the primary's disks that runs elsewhere could take it over, and so lift its own fence.
 """
 
@@ -83,7 +83,9 @@ class Reachability(ReplicationStateWriter):
         self._site = site
         self._unreachable: Mapping[str, str] = {}
         self._checked: object = None
-        """The primary and this cluster's addresses at the last check."""
+        """The primary, its tenure and this cluster's addresses at the last check."""
+        self._reached_epoch = ""
+        """The ID of the last tenure whose primary responded to a check."""
         self._due_s = 0.0
         network.serve_remote(IDENTIFY, self._on_identify)
         network.serve_remote(CALL_BACK, self._on_call_back)
@@ -137,19 +139,21 @@ class Reachability(ReplicationStateWriter):
                 if unreachable and unreachable != self.unreachable:
                     _log.warning("replication_secondary_unreachable", nodes=dict(unreachable))
                 self._unreachable, self._checked = unreachable, subject
+                self._reached_epoch = following.epoch.id
                 self._due_s = self._runtime.monotonic() + CHECK_EVERY_S
 
     def _subject(self) -> object:
         following = self._state_tracker.following
         if following is None or following.primary is None:
             return None
-        return following.primary.cluster_id, self._site().nodes
+        return following.primary.cluster_id, following.epoch.id, self._site().nodes
 
     async def _ask_primary(self, request: CallBack) -> Mapping[str, str] | None:
         """Ask over the receiver's connection: a node accepts one session from each caller, and would end that one."""
         while (remote := self._receiver.primary) is None:  # noqa: ASYNC110 - a moment after an activation
             await asyncio.sleep(CONNECTED_POLL_S)
-        for node in remote.leader_first:
+        streaming = remote.node  # it is asked first, because a lost node would use up the time
+        for node in sorted(remote.nodes, key=lambda node: node != streaming):
             try:
                 return (await remote.send_to_node(node, CALL_BACK, request, CalledBack, timeout_s=CHECK_S)).unreachable
             except PrimaryError as trouble:
@@ -253,6 +257,7 @@ class Reachability(ReplicationStateWriter):
         _, proven, authority = caller.rpartition("@")
         is_from_primary = not proven or authority in fingerprints(following.primary.authority)
         has_copied = bookmark is not None and bookmark.epoch == following.epoch.id
-        if is_from_primary and message.epoch == following.epoch.id and not has_copied:
+        has_reached = has_copied or self._reached_epoch == following.epoch.id
+        if is_from_primary and message.epoch == following.epoch.id and not has_reached:
             await self._store_primary_nodes(following.mode, message.site)
         return wire.encode(wire.Accepted())

@@ -559,9 +559,8 @@ class ReplicationPaths:
         mode = await self._check_operation(ctx)
         if not self._replication.state_tracker.secondary:
             raise FailedPrecondition("this cluster is not a secondary: use secondary/enable")
-        if addresses := ctx.data["update_primary_addrs"]:
-            if (ctx.data["token"] or "").strip():
-                raise InvalidArgument("send either token or update_primary_addrs", field="update_primary_addrs")
+        addresses = ctx.data["update_primary_addrs"]
+        if addresses and not (ctx.data["token"] or "").strip():
             parsed = [host_and_port(address, "update_primary_addrs") for address in addresses]
             return self._changed("primary_moved", await self._replication.reachability.move_primary(mode, parsed), mode)
         if ctx.data["token"] is None:
@@ -570,7 +569,11 @@ class ReplicationPaths:
             )
         if not ctx.data["token"].strip():
             return self._changed("alone", await self._replication.transitions.detach_from_primary(mode), mode)
-        return await self._take(ctx, secondary_token.decode(ctx.data["token"]), mode)
+        response = await self._take(ctx, secondary_token.decode(ctx.data["token"]), mode)
+        if addresses:  # releases up to 0.8.0 ignored the parameter, so it is no error
+            ignored = "update_primary_addrs was ignored, because the token has the primary's addresses."
+            return msgspec.structs.replace(response, warnings=(*response.warnings, ignored))
+        return response
 
     async def _leave(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)

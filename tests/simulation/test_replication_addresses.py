@@ -10,10 +10,14 @@ from support.virtual.replication_sim.network import Connection, Endpoint
 from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.client.cli.operator.replication import _format_status
+from holdfast.cluster.peer.network import REMOTE_CONNECT_S
+from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 LOOPBACK = "127.0.0.1:8201"
+SILENT = "silent:8201"
+"""An address that drops all packets."""
 
 
 @dataclass
@@ -22,6 +26,7 @@ class Addresses:
 
     advertised: dict[str, str] = field(default_factory=dict)
     listening: dict[str, str] = field(default_factory=dict)
+    failing_calls: set[str] = field(default_factory=set)
 
     def move(self, name: str) -> str:
         self.advertised[name] = self.listening[name] = f"new-{name}:8200"
@@ -40,10 +45,15 @@ def addresses(monkeypatch: pytest.MonkeyPatch) -> Addresses:
         connection = Connection(endpoint._network, endpoint, tuple(nodes))
         deliver = connection.call
 
-        async def call(node_id: str, *arguments, **named) -> bytes:
+        async def call(node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
+            if nodes.get(node_id, SILENT) == SILENT:
+                await asyncio.sleep(min(timeout_s, REMOTE_CONNECT_S))
+                raise Unavailable("timeout")
+            if name in found.failing_calls:
+                raise Unavailable("try again")
             if nodes[node_id] != found.listening.get(node_id, f"{node_id}:8200"):
                 raise Unavailable("connection refused")
-            return await deliver(node_id, *arguments, **named)
+            return await deliver(node_id, name, payload, timeout_s=timeout_s)
 
         connection.call = call
         return connection
@@ -96,6 +106,38 @@ def test_dry_run_notices_a_firewall_that_closed_after_the_activation(addresses: 
     run_sites(run)
 
 
+def test_lost_node_of_the_primary_does_not_hide_an_unreachable_secondary(addresses: Addresses) -> None:
+    async def run(london: Site, paris: Site) -> None:
+        await enable(london, paris)
+        remote = paris.cluster.running_node().consensus.replication.receiver.primary
+        remote._order.append("lost")
+        remote.leader = "lost"  # a DR secondary never learns of another leader
+        addresses.advertised["paris"] = SILENT
+        await asyncio.sleep(25)
+        assert (await paris.status())["unreachable_nodes"] == {"paris": SILENT}
+
+    run_sites(run)
+
+
+def test_secondary_that_has_reached_its_primary_but_not_copied_does_not_follow_a_copy_of_it(
+    addresses: Addresses,
+) -> None:
+    async def run(london: Site, paris: Site) -> None:
+        await enable(london, paris)
+        addresses.failing_calls.add(wire.COMPARE)
+        await paris.recover(f"{DR}/secondary/promote")
+        await asyncio.sleep(12)
+        known = (await london.status())["known_primary_cluster_addrs"]
+        paris.cluster.crash()
+        addresses.move("paris")
+        await paris.cluster.start()
+        await paris.cluster.unseal()
+        await asyncio.sleep(15)
+        assert (await london.status())["known_primary_cluster_addrs"] == known
+
+    run_sites(run)
+
+
 def test_promoted_cluster_is_fenced_only_until_its_address_is_corrected(addresses: Addresses) -> None:
     async def run(london: Site, paris: Site) -> None:
         addresses.advertised["paris"] = LOOPBACK
@@ -137,8 +179,6 @@ def test_secondary_follows_a_moved_primary_only_when_it_is_told_to(addresses: Ad
         update = f"{DR}/secondary/update-primary"
         with pytest.raises(FailedPrecondition, match="no known node of the primary paris responded"):
             await london.recover(update, update_primary_addrs="elsewhere:8200")
-        with pytest.raises(InvalidArgument, match="either token or"):
-            await london.recover(update, update_primary_addrs=address, token="a token")
         with pytest.raises(InvalidArgument, match="token is missing"):
             await london.recover(update, update_primary_addrs="")
         assert (await paris.status())["fenced"]
@@ -147,5 +187,17 @@ def test_secondary_follows_a_moved_primary_only_when_it_is_told_to(addresses: Ad
         await paris.put("after the move")
         await london.until(lambda status: status["connection_state"] == "ready" and status["lag_entries"] == 0)
         assert received < (await london.status())["records_received"] < received + 50
+
+    run_sites(run)
+
+
+def test_addresses_beside_a_token_are_ignored_as_in_earlier_releases() -> None:
+    async def run(london: Site, paris: Site) -> None:
+        await enable(london, paris)
+        await london.write(f"{DR}/primary/revoke-secondary", id="paris")
+        token = (await london.write(f"{DR}/primary/secondary-token", id="paris"))["token"]
+        response = await paris.recover(f"{DR}/secondary/update-primary", token=token, update_primary_addrs=LOOPBACK)
+        assert any("update_primary_addrs was ignored" in warning for warning in response.warnings)
+        await paris.until(lambda status: status["connection_state"] == "ready")
 
     run_sites(run)
