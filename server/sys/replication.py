@@ -552,7 +552,7 @@ class ReplicationPaths:
         return (await find_gaps(self._consensus, self._seal.barrier)).prefixes
 
     def _check_update(self, ctx: ActionContext) -> None:
-        if ctx.data["update_primary_addrs"]:  # a leader of an earlier release would ignore it, and might detach
+        if _moves_primary(ctx):  # a leader of an earlier release would ignore it, and might detach
             self._raft.state.feature_level.require(FeatureLevel.V0_9, "update_primary_addrs")
 
     async def _update(self, ctx: ActionContext) -> Response:
@@ -560,7 +560,7 @@ class ReplicationPaths:
         if not self._replication.state_tracker.secondary:
             raise FailedPrecondition("this cluster is not a secondary: use secondary/enable")
         addresses = ctx.data["update_primary_addrs"]
-        if addresses and not (ctx.data["token"] or "").strip():
+        if _moves_primary(ctx):
             parsed = [host_and_port(address, "update_primary_addrs") for address in addresses]
             return self._changed("primary_moved", await self._replication.reachability.move_primary(mode, parsed), mode)
         if ctx.data["token"] is None:
@@ -593,6 +593,10 @@ class ReplicationPaths:
     def _changed(self, event: str, replication_state: ReplicationState, mode: Mode = Mode.DR) -> Response:
         self._event(f"replication_{event}", epoch=replication_state.epoch.number)
         return Response(data=self._status_of(mode))
+
+
+def _moves_primary(ctx: ActionContext) -> bool:
+    return bool(ctx.data["update_primary_addrs"]) and not (ctx.data["token"] or "").strip()
 
 
 def _mode(ctx: ActionContext) -> Mode:
