@@ -135,6 +135,7 @@ class RemovalEngine:
             self._previews -= 1
 
     async def _describe(self, ctx: HandlerContext, txn: Transaction, entity: Entity) -> dict[str, Any]:
+        similar = await people.find_similar(txn, ctx.scope, entity)
         person = Person(scope=ctx.scope, entity_ids=await people.find_entity_ids(txn, ctx.scope, entity.id))
         period = requested_period(ctx, DEFAULT_HOURS)
         deadline = asyncio.get_running_loop().time() + requested_timeout_s(ctx)
@@ -147,6 +148,7 @@ class RemovalEngine:
             scanning.cancel()
         return {
             "person": await people.describe(txn, ctx.scope, entity),
+            "similar_entities": await _describe_matches(txn, similar),
             **reports.describe_holdings(scan.found),
             "scan": {"finished": is_finished, "scanned": scan.scanner.scanned, "unreadable": scan.scanner.unreadable},
             **exposure,
@@ -195,11 +197,15 @@ class RemovalEngine:
 async def _search(ctx: HandlerContext, txn: StorageView) -> Response:
     assert isinstance(txn, Transaction)
     matches = await txn.unchecked(people.find_people(txn, ctx.scope, ctx.data["person"]))
-    described = [
+    described = await _describe_matches(txn, matches)
+    return Response(data={"namespace": ctx.scope.path, "matches": described, "total": len(matches)})
+
+
+async def _describe_matches(txn: Transaction, matches: Sequence[people.Match]) -> list[dict[str, Any]]:
+    return [
         await people.describe(txn, match.scope, match.entity) | {"matched_by": match.matched_by}
         for match in matches[:MATCHES_MAX]
     ]
-    return Response(data={"namespace": ctx.scope.path, "matches": described, "total": len(matches)})
 
 
 async def _find_one(ctx: HandlerContext, txn: Transaction) -> Entity:

@@ -60,6 +60,24 @@ async def find_people(txn: Transaction, top: Scope, person: str) -> list[Match]:
     return sorted(matches, key=lambda match: (match.scope.path, match.entity.created))
 
 
+async def find_similar(txn: Transaction, top: Scope, entity: Entity) -> list[Match]:
+    """Return the other enabled entities that share a name with one, if the domains of email addresses are ignored.
+
+    Each auth method creates its own entity. These are only hints, because people can choose some of their names.
+    """
+    wanted = {_without_domain(name) for _, name in _names(entity)} - {""}
+    scanner = Scanner(txn)
+    matches = []
+    for scope in (await stored_namespaces(txn)).subtree(top, first=top):
+        await scanner.count(0)
+        async for _, other in scanner.scan(f"{identity_prefix(scope)}/entity", _decode_entity):
+            if other.disabled or other.id == entity.id:
+                continue
+            if matched_by := next((kind for kind, name in _names(other) if _without_domain(name) in wanted), ""):
+                matches.append(Match(scope, other, matched_by))
+    return matches
+
+
 async def describe(txn: Transaction, scope: Scope, entity: Entity) -> dict[str, Any]:
     """Return what tells a person from others. Alias names are left out, because an AppRole's can be a credential."""
     table = await find_mount_table(txn, scope)
@@ -96,6 +114,10 @@ def _alias_keys(entity: Entity) -> set[tuple[str, str, str]]:
 
 def _match(entity: Entity, wanted: str) -> str:
     return next((kind for kind, name in _names(entity) if name.casefold() == wanted), "")
+
+
+def _without_domain(name: str) -> str:
+    return name.partition("@")[0].strip().casefold()
 
 
 def _names(entity: Entity) -> Iterator[tuple[str, str]]:

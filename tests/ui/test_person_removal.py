@@ -11,6 +11,7 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
     api.write("sys/auth/leavers", {"type": "userpass"})
     api.write("auth/leavers/users/ann", {"password": "a-long-password", "token_policies": "leaver"})
     login = api.request("POST", "auth/leavers/login/ann", {"password": "a-long-password"})["auth"]
+    similar = api.request("POST", "identity/entity", {"name": "ann@leavers.example.com"})["data"]["id"]
     with ui.running.client(token=login["client_token"]) as ann:
         orphan = ann.logical.write("auth/token/create-orphan").auth["accessor"]
 
@@ -21,6 +22,7 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
     ui.click("Remove person")
     expect(page.get_by_role("table", name="What they hold")).to_contain_text("auth/leavers/login/ann")
     expect(page.get_by_role("table", name="What they created")).to_contain_text(orphan)
+    expect(page.get_by_text(similar)).to_be_visible()
     ui.check("removal-preview")
     assert {login["accessor"], orphan} <= accessors()
 

@@ -64,6 +64,7 @@ def format_preview(preview: _Data, *, revokes_created: bool) -> str:
 def format_remains(preview: _Data, *, revokes_created: bool = False) -> str:
     """Format what a person created and may have copied, and what cannot be known."""
     sections = [
+        _format_similar(preview),
         _format_created(preview, revokes_created=revokes_created),
         _format_batch_tokens(preview),
         _format_secrets(preview),
@@ -123,6 +124,13 @@ def format_status(status: _Data) -> str:
     return "\n".join(lines)
 
 
+def _format_similar(preview: _Data) -> str:
+    if not (similar := preview["similar_entities"]):
+        return ""
+    advice = "Check whose each is, and remove theirs by its ID"
+    return f"Entities with a similar name, which KEEP their access. {advice}:\n{format_matches(similar)}"
+
+
 def _format_created(preview: _Data, *, revokes_created: bool) -> str:
     if not preview["created"]:
         return "Created by them: none found."
@@ -136,7 +144,9 @@ def _format_created(preview: _Data, *, revokes_created: bool) -> str:
 
 
 def _format_batch_tokens(preview: _Data) -> str:
-    if not (tokens := preview["orphan_batch_tokens"]):
+    if (tokens := preview["orphan_batch_tokens"]) is None:
+        return f"Orphan batch tokens that they created: {_describe_absence(preview, 'orphan_batch_tokens')}."
+    if not tokens:
         return ""
     rows = [
         [one["path"], short_time(one["creation_time"]), _expiry(one) if one["expire_time"] else "unknown"]
@@ -144,7 +154,8 @@ def _format_batch_tokens(preview: _Data) -> str:
     ]
     return (
         "Orphan batch tokens that they created. These work until they expire, unless you end all batch tokens with"
-        " `holdfast operator rekey -init -rotate-root-key`:\n" + log_table(["Path", "Created", "Expires"], rows)
+        " `holdfast operator rekey -init -rotate-root-key`. Either way, you must revoke their leases yourself:\n"
+        + log_table(["Path", "Created", "Expires"], rows)
     )
 
 

@@ -61,6 +61,7 @@ def test_single_sign_on_user_loses_their_open_postgresql_session(running: Runnin
         role = {"user_claim": "sub", "allowed_redirect_uris": [COMMAND_URI], "token_policies": ["staff"]}
         root.logical.write("auth/oidc/role/staff", {"role_type": "oidc", **role})
         ann, bob = (create_database_user(running, log_in_with_provider(root, name)) for name in ("ann", "bob"))
+        second_entity = log_in_with_password(root, "ann@example.com")["entity_id"]
         with server.connect(*ann) as session, server.connect(*bob) as other_session:
             holdfast = Holdfast(running)
             assert "revokes 1 token with their children and 1 lease" in holdfast("person remove -dry-run ann")
@@ -71,6 +72,8 @@ def test_single_sign_on_user_loses_their_open_postgresql_session(running: Runnin
             other_session.execute("SELECT 1")
         assert server.users() == {bob[0]}
         assert "Static secrets that they read: UNKNOWN" in output
+        assert "Orphan batch tokens that they created: UNKNOWN" in output
+        assert second_entity in output
         assert holdfast("person status ann").startswith("Removed ann (")
         root.logical.delete("sys/mounts/database")
 

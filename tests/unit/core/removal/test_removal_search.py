@@ -57,6 +57,25 @@ async def test_several_matches_are_listed_and_nothing_changes() -> None:
         assert await company.accepts(login["client_token"])
 
 
+async def test_preview_lists_enabled_entities_with_a_similar_name_and_none_is_removed() -> None:
+    company = await Company.create()
+    await company.node.ask("update", "sys/auth/other", {"type": "userpass"})
+    plain, by_email = await company.hire("ann"), await company.hire("u1", "other")
+    first, second = plain["entity_id"], by_email["entity_id"]
+    anna = (await company.hire("anna"))["entity_id"]
+    for entity_id, email in ((second, "Ann@example.com"), (anna, "anna@example.com")):
+        metadata = {"email": email, "name": ""}
+        await company.node.ask("update", f"identity/entity/id/{entity_id}", {"metadata": metadata})
+
+    async def similar_ids(person: str) -> list[str]:
+        return [one["id"] for one in (await company.send("preview", person))["similar_entities"]]
+
+    assert [await similar_ids(person) for person in (first, second, anna)] == [[second], [first], []]
+    await company.remove("ann@example.com")
+    assert await company.accepts(plain["client_token"])
+    assert [await similar_ids(person) for person in (first, second)] == [[], [first]]
+
+
 async def test_name_that_equals_an_id_does_not_block_that_entitys_removal() -> None:
     company = await Company.create()
     ann = (await company.hire("ann"))["entity_id"]

@@ -26,6 +26,7 @@ export interface Access {
 }
 
 export interface Preview {
+  similar_entities: { id: string; name: string; readable_name: string; namespace: string }[];
   tokens: Credential[];
   leases: Lease[];
   subscriptions: string[];
@@ -78,10 +79,15 @@ export function listDoubts(preview: Preview): string[] {
   const batchTokens = preview.orphan_batch_tokens?.length ?? 0;
   const isShortened = totals.created > preview.created.length || totals.tokens > preview.tokens.length;
   return [
+    ...preview.similar_entities.map(
+      ({ id, name, readable_name, namespace }) =>
+        `${readable_name || name} (${namespace}${id}) has a similar name, and keeps its access. Remove it too if it is theirs.`,
+    ),
     !scan.finished && "The search ran out of time, so the lists are incomplete. A removal reads every record.",
     scan.unreadable > 0 && `The owner of ${formatCount(scan.unreadable, "unreadable record")} is unknown.`,
     (isShortened || totals.leases > preview.leases.length) && "A list is too long to show in full.",
     unknown.length > 0 && `These are imported, or too old to record whose they are: ${unknown.join(", ")}.`,
+    !preview.orphan_batch_tokens && "Without an audit log, the orphan batch tokens that they created are unknown.",
     batchTokens > 0 &&
       `They created ${formatCount(batchTokens, "orphan batch token")}, which only expiry or a new root key ends.`,
     audit.truncated && "They sent too many requests to list. Search the audit log for a shorter period.",
