@@ -169,10 +169,20 @@ class RemovalEngine:
             entity_id=entity.id,
             merged_ids=entity.merged,
             time=ctx.now,
-            revokes_created=ctx.data["revoke_created"],
+            revokes_created=ctx.data["revoke_created"] or await self._is_revoking_created(ctx, txn, before),
         )
         records.save_removal(txn, removal)
         return await self._respond(ctx, txn, entity, removal)
+
+    async def _is_revoking_created(self, ctx: HandlerContext, txn: Transaction, entity: Entity) -> bool:
+        """Return whether a removal with `revoke_created` is unfinished. A repetition must not cancel that part."""
+        if not entity.disabled:
+            return False
+        earlier = await records.load_removal(txn, records.key_of(ctx.scope, entity.id))
+        if earlier is None or not earlier.revokes_created:
+            return False
+        status = await txn.unchecked(reports.describe_status(txn, earlier, self._list_other_clusters()))
+        return bool(status["state"] != "complete")
 
     async def _read_status(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)

@@ -80,6 +80,23 @@ def test_disconnected_secondary_is_named_until_it_has_revoked_its_own_tokens() -
     run_sites(test)
 
 
+def test_repetition_keeps_revoke_created_for_a_disconnected_secondary() -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await add_people(london)
+        administrator = await follow(paris, london)
+        await (await log_in(paris)).write("auth/token/create-orphan")
+        await asyncio.sleep(3)
+        london.disconnect(paris)
+        for options in ({"revoke_created": True}, {}):
+            ann = await start(london, **options)
+            await reach(london, ann, "waiting_for_clusters")
+        london.cluster.network.cut.clear()
+        await reach(london, ann, "complete")
+        assert (await administrator.write(f"{REMOVAL}/preview", person="ann"))["created"] == []
+
+    run_sites(test)
+
+
 def test_removal_at_a_secondary_reaches_the_primary_and_replicated_creations() -> None:
     async def test(london: Site, paris: Site) -> None:
         await add_people(london)

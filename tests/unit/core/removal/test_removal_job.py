@@ -317,6 +317,25 @@ async def test_what_a_person_created_is_listed_and_revoked_only_on_request() -> 
     assert (await company.send("preview", "ann"))["created"] == []
 
 
+async def test_repetition_continues_an_unfinished_revocation_of_creations() -> None:
+    company, of_ann, of_bob = await company_with_creations(FeatureLevel.V0_9)
+    await company.send("start", "ann", ALL)
+    status = await company.remove("ann")
+    assert (await of_ann.in_effect(), await of_bob.in_effect()) == ({False}, {True})
+    assert (status["state"], status["revoke_created"]) == ("complete", True)
+    assert not (await company.remove("ann"))["revoke_created"]
+
+
+async def test_removal_of_a_person_who_returned_does_not_inherit_revoke_created() -> None:
+    company = await Company.create()
+    ann = await company.hire("ann")
+    await company.send("start", "ann", ALL)
+    await company.set_disabled(ann["entity_id"], disabled=False)
+    orphan = await company.node.token_by("auth/token/create-orphan", token=ann["client_token"])
+    await company.remove("ann")
+    assert await company.accepts(orphan)
+
+
 async def test_objects_that_record_no_creator_are_counted_as_unknown() -> None:
     company, *_ = await company_with_creations(FeatureLevel.V0_8)
     preview = await company.send("preview", "ann")
