@@ -82,7 +82,7 @@ def read(app: App, path: str, change_id: str | None = None) -> None:
         raise click.UsageError("the path is empty.")
     path = path.strip("/")
     try:
-        secret = app.read(f"{_UNSENT}/{path}")
+        secret = _read(app, {}, f"{_UNSENT}/{path}")
     except NotFound:
         changes = _find_other_changes(app, path)
         if not changes:
@@ -138,10 +138,10 @@ def apply(
         _preview(app, parameters)
         return
     app.confirm(question, yes=yes)
-    result, parameters = _send_detailed(app, partial(app.write, _UNSENT), parameters)
+    result, parameters = _send_detailed(app, partial(_write, app), parameters)
     applied: list[Mapping[str, Any]] = [*result["applied"]]
     while result["more"]:
-        result = app.write(_UNSENT, parameters)
+        result = _write(app, parameters)
         applied += result["applied"]
     skipped, skipped_count = result["skipped"], result["skipped_count"]
     summary = f"Changes re-applied: {len(applied)}. {_describe_skipped(result)}"
@@ -168,8 +168,13 @@ def discard(app: App, yes: bool) -> None:  # noqa: FBT001
     app.print_message("The unsent changes were discarded.")
 
 
+def _write(app: App, parameters: Mapping[str, Any]) -> dict[str, Any]:
+    with app.client(attempt_timeout_s=app.config().timeout_s) as client:
+        return client.logical.write(_UNSENT, parameters).data or {}
+
+
 def _read(app: App, parameters: Mapping[str, Any], path: str = _UNSENT) -> dict[str, Any]:
-    with app.client() as client:
+    with app.client(attempt_timeout_s=app.config().timeout_s) as client:  # a node that still compares has not failed
         response = client.logical.read(path, parameters)
     data = response.data or {}
     if "changes" in data and data["changes"] is None:
