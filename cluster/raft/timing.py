@@ -34,8 +34,8 @@ class Timing:
         while sessions to a quorum are open: a silent peer with an open session is probably only slow.
     quorum_timeout_s: after a silence of this length, received messages count as stale until proved fresh.
     challenge_s: a node whose quorum contact is older challenges the members directly, at this interval.
-    meeting_s: how long a node waits, after a pause, for members that do not answer. One of them may have been recovered
-        from quorum loss meanwhile. It covers the end of a dead session and the next dial.
+    meeting_s: how long a waking node waits for the other members once a majority has answered. One of them may have
+        been recovered from quorum loss meanwhile. It covers the end of a dead session and the next dial.
     step_down_s: a leader without quorum contact for this long steps down. It is longer than an election, so that a
         leader that is only short of CPU stays leader; reads do not depend on it.
     transfer_timeout_s: how long a leader pauses proposals for a leadership transfer before aborting it.

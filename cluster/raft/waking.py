@@ -20,7 +20,7 @@ class Waking:
         self._meeting_s = meeting_s
         self._majority = majority
         self._barriers = barriers
-        self._began_s = -math.inf
+        self._began_s = self._answered_s = -math.inf
         self._barrier: Barrier | None = None
         self.is_active = False
         """Whether `step` has work to do."""
@@ -31,6 +31,7 @@ class Waking:
         """Discard the earlier proofs, and ask for new ones."""
         self.cancel()
         self._began_s = now_s
+        self._answered_s = math.inf
         self._majority.expedite()
         self.is_active = True
         self.is_current = False
@@ -46,11 +47,16 @@ class Waking:
         return self._majority.age_s(now_s) <= now_s - self._began_s
 
     def has_met_members(self, now_s: float) -> bool:
-        """Return whether every member has answered since then, or has had the time to show that it was recovered."""
-        return now_s - self._began_s >= self._meeting_s or self._majority.have_all_answered(self._began_s)
+        """Return whether every member has answered since then, or has had the time to show that it was recovered.
+
+        That time begins with a majority's answer, because the network may return later than the process.
+        """
+        return now_s - self._answered_s >= self._meeting_s or self._majority.have_all_answered(self._began_s)
 
     def step(self, now_s: float) -> None:
         """Start the read barrier, which has no timeout, or finish once both proofs have arrived."""
+        if self.is_answered(now_s):
+            self._answered_s = min(self._answered_s, now_s - self._majority.age_s(now_s))
         if self.is_current:
             self.is_active = not (self.is_answered(now_s) and self.has_met_members(now_s))
         elif self._barrier is None:

@@ -70,7 +70,7 @@ class KeyReceiver:
     ask: whether to request the key from members automatically.
     first: an unseal method to try before that, or None. It receives a function that returns whether unsealing is still
         wanted.
-    lost_quorum: returns whether the node sealed itself on quorum loss.
+    lost_quorum: returns whether the node sealed itself on quorum loss, and may be unsealed again.
     """
 
     def __init__(

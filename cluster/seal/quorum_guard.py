@@ -36,6 +36,7 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.lineage_guard import ABANDONED_ADVICE
+from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
@@ -186,6 +187,8 @@ _INTERVAL_S_MAX = 1.0
 _FRESH_S_MAX = 0.05
 """How long, in seconds, requests may reuse a check of quorum contact instead of querying consensus again."""
 
+_MEETING_S = Timing().meeting_s
+
 _WAKING = (
     "this node was paused, and serves nothing until it has reached a majority and caught up with a leader: use another"
     " node, or retry"
@@ -261,6 +264,8 @@ class QuorumGuard:
         self._paused_s = 0.0
         self._still_since_s = math.inf
         """Since when a pause or a lost quorum has kept this node from serving; infinite if neither does."""
+        self._returned_s: float | None = None
+        """When a node that lost its quorum found it again, and asked all members to answer."""
         self._was_sealed = True
 
     def start(self) -> None:
@@ -336,6 +341,7 @@ class QuorumGuard:
 
     def _seal_node(self, verdict: WatchResult, age_s: float) -> None:
         self.lost_quorum = True
+        self._returned_s = None
         if verdict is WatchResult.SLEPT:
             reason = (
                 f"this node was paused for {self._paused_s:.1f} s, and no majority of the voters answered it within"
@@ -347,6 +353,28 @@ class QuorumGuard:
         self._seal.seal(reason)
         _log.warning("sealed_on_quorum_loss", cause=verdict.value, grace_s=self._grace_s, contact_age_s=round(age_s, 3))
         self._on_sealed()
+
+    def poll_quorum_return(self) -> bool:
+        """Return whether this node sealed itself on quorum loss, and may now unseal itself with a provider.
+
+        The nodes that a recovery has left out can elect a leader before they redial the recovered node. So this waits,
+        like a waking node, for the members that do not answer.
+        """
+        if not self.lost_quorum:
+            return False
+        now_s = self._runtime.monotonic()
+        contact = self._consensus.contact()
+        if now_s - contact.recovery_age_s > self._still_since_s:  # the next `check` would come after the unsealing
+            self._abandon()
+            return False
+        if contact.leader_age_s > _MEETING_S:
+            self._returned_s = None
+            return False
+        if self._returned_s is None:
+            self._returned_s = now_s
+            self._consensus.confirm_contact()
+            return False
+        return contact.has_met_members or now_s - self._returned_s >= _MEETING_S
 
     def check_awake(self) -> None:
         """Raise NoLeader while this node is outdated, and after a pause until it has its proofs."""

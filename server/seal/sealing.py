@@ -130,14 +130,15 @@ class Sealing:
         metrics.add_collector(
             SealProviderCollector(lambda: self.providers.statuses, lambda: self.providers.differences)
         )
+        is_auto = settings.on_quorum_return == "auto"
         self._receiver = KeyReceiver(
             seal,
             consensus,
             calls,
             node_id=node_id,
             ask=settings.unseals_from_peers,
-            first=self.providers.unseal if settings.on_quorum_return == "auto" else None,
-            lost_quorum=lambda: self._guard.lost_quorum,
+            first=self.providers.unseal if is_auto else None,
+            lost_quorum=self._guard.poll_quorum_return if is_auto else lambda: self._guard.lost_quorum,
             runtime=runtime,
         )
 

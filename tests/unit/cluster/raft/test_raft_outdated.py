@@ -397,6 +397,19 @@ def test_waking_node_waits_for_a_member_that_does_not_answer() -> None:
     assert cluster["a"].contact().has_met_members
 
 
+def test_wait_for_a_member_begins_when_the_network_returns() -> None:
+    cluster = abandon_two()
+    cluster.isolated = {"a", "c"}
+    cluster["a"].confirm_contact()
+    cluster.run(5)
+    cluster.isolated = {"c"}
+    cluster.run(2)
+    contact = cluster["a"].contact()
+    assert (contact.is_answered, contact.is_current, contact.has_met_members) == (True, True, False)
+    cluster.run(2)
+    assert cluster["a"].contact().has_met_members
+
+
 def test_waking_node_does_not_wait_if_all_members_answer() -> None:
     cluster = WiredMachines()
     cluster.join("bc")

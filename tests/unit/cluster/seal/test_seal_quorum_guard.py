@@ -172,6 +172,41 @@ async def test_recovery_after_a_lost_quorum_abandons_the_sealed_node() -> None:
         assert (rig.consensus.is_abandoned, rig.sealings) == (True, 1)
 
 
+def lose_and_regain_quorum(rig: Rig) -> None:
+    """Leave the node sealed, with a leader, and without an answer from one member."""
+    assert not rig.guard.poll_quorum_return()
+    rig.passes(GRACE_S + 1, contact=False)
+    rig.consensus.has_met_members = False
+    assert not rig.guard.poll_quorum_return()
+    rig.passes(10, contact=False)
+    rig.passes(0.1, contact=True)
+    assert not rig.guard.poll_quorum_return()
+
+
+@pytest.mark.parametrize(("waited_s", "has_met_members"), [(0.1, True), (2.1, False)])
+async def test_auto_unseal_waits_until_all_members_answer_or_have_had_the_time(
+    waited_s: float, has_met_members: bool
+) -> None:
+    async with guarded() as rig:
+        for _ in range(2):
+            lose_and_regain_quorum(rig)
+            rig.passes(1, contact=True)
+            assert not rig.guard.poll_quorum_return()
+            rig.consensus.has_met_members = has_met_members
+            rig.passes(waited_s, contact=True)
+            assert rig.guard.poll_quorum_return()
+            await unsealed(rig.seal, rig.shares)
+
+
+async def test_auto_unseal_notices_a_recovery_before_the_next_periodic_check() -> None:
+    async with guarded() as rig:
+        lose_and_regain_quorum(rig)
+        rig.passes(5, contact=True)
+        rig.consensus.recovery_age_s = 10
+        assert not rig.guard.poll_quorum_return()
+        assert rig.consensus.is_abandoned
+
+
 @pytest.mark.parametrize("proofs", [("is_answered", "is_current"), ("is_current", "is_answered")])
 async def test_node_serves_after_a_pause_once_answered_and_current(proofs: tuple[str, str]) -> None:
     async with guarded() as rig:
