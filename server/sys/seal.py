@@ -138,6 +138,15 @@ def _advise_on_peers(consensus: ConsensusStatus) -> str:
     return f"{describe_outdated_peers(consensus.outdated_peers)}." if consensus.outdated_peers else ""
 
 
+def advise_on_failures(failures: Sequence[FailedCheck], consensus: ConsensusStatus) -> str:
+    """Return advice on the failed checks that no other advice explains.
+
+    A node that must not serve its data gives none on its members: one of them may be the recovered side.
+    """
+    ignores_members = consensus.outdated is not Outdated.NO or consensus.is_abandoned
+    return describe_failures([each for each in failures if not (each.cause or (ignores_members and each.member))])
+
+
 def _unseal(status: SealStatus, on_quorum_return: str) -> str:
     left = status.threshold - status.progress
     shares = (
@@ -438,8 +447,7 @@ class SealPaths:
             step = f"{step} {describe_ignored(conditions.ignored_settings)}".strip()
         failures = conditions.failed_checks
         is_outdated = consensus.outdated is not Outdated.NO
-        unexplained = [failure for failure in failures if not (failure.cause or (is_outdated and failure.member))]
-        step = f"{step} {describe_failures(unexplained)}".strip()
+        step = f"{step} {advise_on_failures(failures, consensus)}".strip()
         return {
             "type": status.type,
             "initialized": status.initialized,

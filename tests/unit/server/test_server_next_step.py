@@ -2,11 +2,13 @@
 
 import msgspec
 import pytest
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.cluster.snapshot.copies import KEYS_RESTORED
-from holdfast.server.sys.seal import OPERATOR_SEALED, next_step
+from holdfast.server.service.checks import Check, FailedCheck
+from holdfast.server.sys.seal import OPERATOR_SEALED, advise_on_failures, next_step
 
 WELL = SealStatus(
     type="shamir",
@@ -63,3 +65,11 @@ def test_each_state_has_its_next_step(facts: dict[str, object], words: str) -> N
 def test_most_urgent_step_comes_first() -> None:
     assert "majority" in told(leader_id="", sealed=True, unhealthy=[("kms", "timeout")])
     assert "unseal" in told(sealed=True, unhealthy=[("kms", "timeout")])
+
+
+@pytest.mark.parametrize("is_abandoned", [False, True])
+def test_abandoned_node_does_not_advise_starting_a_stopped_member(is_abandoned: bool) -> None:
+    consensus = LocalConsensus()
+    consensus.set_abandoned(is_abandoned=is_abandoned)
+    advice = advise_on_failures([FailedCheck(Check.LINK, "node-2")], consensus.status())
+    assert ("start that member" in advice) is not is_abandoned
