@@ -38,7 +38,7 @@ _APPLY: dict[str, Field] = {
     "recover_as": NEW_NAME,
 }
 _PREVIEW: dict[str, Field] = _APPLY | {
-    "preview": Boolean("Return what a write with the same parameters would, and change nothing.", default=False)
+    "preview": Boolean("Return what re-applying with the same parameters would, and change nothing.", default=False)
 }
 
 _NOT_COPIED = (
@@ -67,7 +67,7 @@ class UnsentPaths:
                 _SELECTION | _PAGE | _PREVIEW,
             ),
             Operation.UPDATE: node_operation(
-                self._apply, "Re-apply unsent changes at the primary.", _SELECTION | _APPLY
+                self._apply, "Re-apply unsent changes at the primary.", _SELECTION | _PREVIEW
             ),
             Operation.DELETE: node_operation(self._discard, "Permanently discard all unsent changes."),
         }
@@ -112,6 +112,9 @@ class UnsentPaths:
         return Response(data=await self._changes.read_secret(ctx.fields["path"], ctx.read_as_caller))
 
     async def _apply(self, ctx: ActionContext) -> Response:
+        if ctx.data["preview"]:
+            await self._changes.check_may_detail()  # a leader of an earlier release would apply the changes
+            return await self._list(ctx)
         result = await self._run_apply(ctx, self._changes)
         self._event("unsent_applied", applied=len(result.applied), skipped=result.skipped_count)
         return Response(data=asdict(result))

@@ -28,6 +28,7 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
         for mode, token in (("dr", {"dr_operation_token": "unused"}), ("performance", {}))
     },
     Parameter("sys/replication/dr/unsent", "detailed"): {"detailed": True},
+    Parameter("sys/replication/dr/unsent", "preview"): {"preview": True},
     Parameter("sys/replication/dr/unsent", "id"): {"id": "0" * 12},
 }
 """A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
