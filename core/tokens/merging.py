@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
-from holdfast.core.tokens import store
+from holdfast.core.tokens import revoked_prefixes, store
 
 
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
@@ -18,6 +18,8 @@ async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
 async def _merge(merge: Merge) -> None:
     entry = await store.entry_at(merge.serving, merge.name)
     if entry is None or (entry.expires or store.NEVER) <= merge.context.now:
+        return
+    if (await revoked_prefixes.load(merge.serving)).covers(entry):  # its record only awaits the cleanup
         return
     if await _authorizes_caller(merge):
         merge.propose(Step.MANUAL, "it was revoked, but this request depends on it: use another token")
