@@ -21,8 +21,9 @@ EXCEPTIONS = {
     "gateways/common/validation.py:describe_validation_error",
     "storage/rocksdb.py:_error",
     "storage/rocksdb.py:_opening_error",
-    # A protocol fixes the text: RFC 8628's codes, Vault's warning about ignored parameters, and an error of 0.2.0.
+    # A protocol fixes the text: RFC 8628's codes, Vault's warning about ignored parameters, and released errors.
     "client/cli/login/browser.py:_log_in_by_device_code",
+    "client/cli/operator/unsent.py:_send_detailed",
     "gateways/vault/vault_mode.py:_has_only_advice",
     "server/members/forwarding.py:_request",
     # These only avoid printing the same text twice.
