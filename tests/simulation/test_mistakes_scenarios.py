@@ -100,8 +100,16 @@ def test_update_primary_during_a_first_copy_retains_no_undecryptable_records() -
         await replicate(world, paris, london)
         while berlin.state.last_revision < london.state.last_revision + 10:  # so that they seem to be after the fork
             await world.write(berlin, world.unique("secret/"))
+
+        def crash_when_copying_begins(call: str) -> None:
+            if call == "replication.compare" and london.node is not None:
+                crash_cluster(world, london)
+
+        on_message = world.network.on_message
+        world.network.on_message = crash_when_copying_begins
         await follow(world, berlin, london)
-        crash_cluster(world, london)
+        world.network.on_message = on_message
+        assert london.node is None
         assert not berlin.bookmark.usable
         await promote(world, paris)
         await replicate(world, berlin, paris)
