@@ -12,6 +12,7 @@ After a restore:
 local/restore/merged/<digest>    the digests of the paths that a repair has written
 local/restore/adopted/<n>        those digests from before the last restore, in parts
 local/restore/disabled/<digest>  an object that a repair disabled because it had been deleted
+local/restore/deleted/<digest>   empty; the same object by the digest of its name, for its other differences
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ APPLIED = "applied"
 MERGED = "merged"
 ADOPTED = "adopted"
 DISABLED = "disabled"
+DELETED = "deleted"
 
 PATH_DIGEST_BYTES = 8
 
@@ -186,6 +188,16 @@ class RepeatedDeletion(msgspec.Struct, frozen=True, kw_only=True):
 def note_disabled(txn: Transaction, digest: str, deletion: RepeatedDeletion) -> None:
     """Remember that the repair of the difference with this digest disabled a deleted object."""
     records.save(txn, f"{PREFIX}/{DISABLED}/{digest}", deletion)
+    txn.put(_deleted_path(deletion.difference), _COMPLETE)
+
+
+async def was_deleted(txn: Transaction, difference: Difference) -> bool:
+    """Return whether `note_disabled` was called for any difference of this object."""
+    return await txn.get(_deleted_path(difference)) is not None
+
+
+def _deleted_path(difference: Difference) -> str:
+    return f"{PREFIX}/{DELETED}/{_digest(f'{difference.mount.prefix}/{difference.rule_name}{difference.name}')}"
 
 
 def list_disabled(txn: Transaction) -> AsyncIterator[str]:

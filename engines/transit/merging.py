@@ -129,7 +129,7 @@ def _has_deleted_material(merge: Merge, key: Key) -> bool:
 async def _repeat_destruction(merge: Merge, serving: _Stored) -> None:
     if merge.context.after_restore:
         disabled = _disabled(serving.key)
-        if disabled != serving.key and merge.propose(Step.RETIRE, "the key was deleted"):
+        if disabled == serving.key or merge.propose(Step.RETIRE, "the key was deleted"):
             await _save(merge, serving, _Stored(disabled, serving.deletion), {})
             merge.disabled.add((_DELETED if serving.deletion else _LIVE) + merge.name)
     elif (await rules(merge.serving)).purge_protection:
@@ -267,7 +267,7 @@ class _KeyMerge:
         usable = _usable(self._other)
         if not self._merge.context.after_restore and key.latest in usable - _usable(key):
             return True
-        return not _usable(key) and bool(usable & key.versions.keys())
+        return not _usable(key) and (self._merge.context.was_deleted or bool(usable & key.versions.keys()))
 
     async def _adopt_private_keys(self) -> None:
         for number in self._shared_versions():
@@ -336,8 +336,9 @@ class _KeyMerge:
         elif self._deletion is not None:
             return
         elif after_restore:
-            if _usable(self._key) and merge.propose(Step.RETIRE, "the key was deleted"):
-                self._key = _disabled(self._key)
+            disabled = _disabled(self._key)
+            if disabled == self._key or merge.propose(Step.RETIRE, "the key was deleted"):
+                self._key = disabled
                 merge.disabled.add(_LIVE + merge.name)
         elif self._other_deletion.purged <= merge.context.now and (await rules(merge.serving)).purge_protection:
             merge.propose(Step.MANUAL, _PROTECTED)

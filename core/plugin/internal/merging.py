@@ -116,6 +116,8 @@ class MergeContext:
     """The hash of the operator's token."""
     is_unordered: bool = False
     """Whether, after a restore, either history may have changed the object last."""
+    was_deleted: bool = False
+    """Whether a repair has repeated the object's deletion by disabling it. It may have been enabled since."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -130,7 +132,7 @@ class Merge(Histories):
     ciphertexts: list[Ciphertext] = field(default_factory=list)
     """Nothing of the merge is written unless the serving history can decrypt these."""
     disabled: set[str] = field(default_factory=set)
-    """The records that a repair disabled instead of deleting them, if they cannot show that to a further restore.
+    """The records that a repair leaves disabled instead of deleting them, if they cannot show that to a later step.
 
     The object's changed records outside `bulk` are then retained, so they must have no secret.
     """

@@ -13,7 +13,7 @@ import msgspec
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.internal.merging import MergeContext, Step
-from holdfast.core.recovery.markers import RepeatedDeletion, note_disabled, note_merged
+from holdfast.core.recovery.markers import RepeatedDeletion, note_disabled, note_merged, was_deleted
 from holdfast.core.recovery.merge.planning import MergePlan, Page, plan_merge
 from holdfast.core.recovery.restore.differences import REPLACED, Difference, delete_difference
 from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarations
@@ -88,6 +88,7 @@ async def evaluate(plugins: Declarations, context: MergeContext, digest: str, tx
         completed=difference.completed,
         permitted=permitted,
         is_unordered=difference.is_unordered,
+        was_deleted=await was_deleted(txn, difference),
     )
     changed = await txn.unchecked(difference.load_object(txn, digest))
     prefix = None if mount is None else mount.prefix

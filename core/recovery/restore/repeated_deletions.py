@@ -16,8 +16,8 @@ from holdfast.core.recovery.restore.differences import Difference
 def find_repeated_deletion(
     rule: MergeRule, difference: Difference, changed: ChangedObject, plan: MergePlan
 ) -> RepeatedDeletion | None:
-    """Return None unless the plan disables a deleted object."""
-    if not plan.disabled:
+    """Return None unless the plan leaves a deleted object disabled, and the order of the changes is known."""
+    if not plan.disabled or difference.is_unordered:
         return None
     kept = {path: record for path, record in changed.records.items() if not (record and path.startswith(rule.bulk))}
     without_additions = msgspec.structs.replace(difference, completed=(Step.RECOVER,))

@@ -144,9 +144,11 @@ def _propose_request(merge: Merge, other: ManagedCertificate) -> bool:
 
 
 def _has_serving_disabled(merge: Merge, serving: ManagedCertificate, theirs: dict[int, Version]) -> bool:
-    """Return whether an enabled later version would undo that the primary disabled the certificate."""
-    if merge.context.after_restore or not serving.latest:
+    """Return whether an enabled later version would undo that the primary, or a repair, disabled the certificate."""
+    if not serving.latest:
         return False
+    if merge.context.after_restore:
+        return merge.context.was_deleted and not serving.current.enabled
     return theirs[serving.latest].enabled and not serving.current.enabled
 
 
@@ -202,9 +204,11 @@ async def _repeat_deletion(merge: Merge, serving: ManagedCertificate, deleted: M
     if merge.context.after_restore:
         versions = await _versions(view, serving)
         disabled = {number: replace(version, enabled=False) for number, version in versions.items()}
-        if disabled != versions and merge.propose(Step.RETIRE, "the certificate was deleted"):
+        if disabled != versions:
+            if not merge.propose(Step.RETIRE, "the certificate was deleted"):
+                return
             await store.save(view, merge.name, serving, replace(serving, versions=disabled))
-            merge.disabled.add(_FOLDER + merge.name)
+        merge.disabled.add(_FOLDER + merge.name)
         return
     is_final = deleted is None or deleted.purged is None or deleted.purged <= merge.context.now
     if is_final and (await rules(view)).purge_protection:

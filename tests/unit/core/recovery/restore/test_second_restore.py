@@ -204,6 +204,77 @@ async def test_repaired_deletion_ends_when_the_key_is_enabled(site: Site) -> Non
     assert await listed(site) == []
 
 
+async def rotate_and_retire(site: Site) -> None:
+    await site.write(f"{KEY}/rotate")
+    await site.write("transit/versions/x/1", enabled=False)
+
+
+async def soft_delete_key(site: Site) -> None:
+    await site.write(f"{KEY}/config", deletion_allowed=True)
+    await delete(site, "transit/versions/x")
+
+
+@pytest.mark.parametrize("remove", [delete_key, soft_delete_key])
+@pytest.mark.parametrize("commands", [[BOTH], [RETIRE, ADOPT], [ADOPT, RETIRE]])
+@pytest.mark.parametrize("is_deleted_first", [False, True])
+def test_deletion_covers_the_versions_of_another_history(
+    remove: Callable[[Site], Awaitable[None]], commands: list[dict[str, bool]], is_deleted_first: bool
+) -> None:
+    async def check(site: Site) -> None:
+        snapshot = await save(site)
+        for change in (remove, rotate_and_retire) if is_deleted_first else (rotate_and_retire, remove):
+            await change(site)
+            await restore(site, snapshot)
+        for flags in commands:
+            await send_differences(site, **flags)
+        assert await listed(site) == []
+        for number in range(1, (await read(site, KEY))["latest_version"] + 1):
+            assert not (await read(site, f"transit/versions/x/{number}"))["enabled"]
+
+    on_one_node(check)()
+
+
+@on_one_node
+async def test_deletion_of_a_managed_certificate_covers_the_versions_of_another_history(site: Site) -> None:
+    path = "pki/managed/certificates/web"
+    policy = {"subject": "CN=web", "key_type": "ec"}
+    await site.write("sys/mounts/pki", type="pki")
+    await site.write(path, **policy)
+    await asyncio.sleep(2)
+    snapshot = await save(site)
+    await site.write(path, **policy)
+    await restore(site, snapshot)
+    await delete(site, path)
+    await restore(site, snapshot)
+    for flags in (RETIRE, ADOPT):
+        await send_differences(site, **flags)
+    assert not (await read(site, f"{path}/2"))["enabled"]
+
+
+@on_one_node
+async def test_soft_deletion_is_repeated_although_every_version_was_retired(site: Site) -> None:
+    await site.write(f"{KEY}/config", exportable=True)
+    snapshot = await save(site)
+    await rotate_and_retire(site)
+    await soft_delete_key(site)
+    await restore(site, snapshot)
+    await send_differences(site, **BOTH)
+    assert not (await read(site, KEY))["exportable"]
+
+
+@on_one_node
+async def test_deletion_outlasts_a_repair_that_only_had_to_retire_versions(site: Site) -> None:
+    snapshot = await save(site)
+    await rotate_and_retire(site)
+    await soft_delete_key(site)
+    await restore(site, snapshot)
+    await send_differences(site, **BOTH)
+    await restore(site, snapshot)
+    await site.write(f"{KEY}/rotate")
+    await send_differences(site, **BOTH)
+    assert not (await read(site, "transit/versions/x/2"))["enabled"]
+
+
 async def adopt_after_a_trim(site: Site) -> tuple[bytes, bytes]:
     """Adopt version 3 without the trimmed version 2. Return the snapshots from before and after version 2."""
     monday = await save(site)
