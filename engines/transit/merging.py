@@ -242,10 +242,7 @@ class _KeyMerge:
         self._added = later
         self._secrets |= await _take_material(self._merge, other, later)
         versions = key.versions | {number: other.versions[number] for number in later}
-        trimmed = () if key.in_hsm else range(key.latest + 1, later[0])
-        for number in trimmed:  # a backup cannot have gaps, so disabled copies take these numbers
-            versions[number] = versions[later[0]]
-            self._secrets[number] = self._secrets[later[0]]
+        trimmed = [] if key.in_hsm else _fill_gaps(versions, self._secrets, key.latest + 1)
         merged = replace(
             key,
             versions=dict(sorted(versions.items())),
@@ -370,11 +367,14 @@ async def _recover(merge: Merge, serving: Key, other: Key, numbers: Collection[i
         number: _stricter(other.versions[number], serving.versions.get(number, serving.versions[serving.latest]))
         for number in sorted(numbers)
     }
+    secrets = await _take_material(merge, other, versions)
+    if not other.in_hsm:
+        _fill_gaps(versions, secrets, min(versions))
     oldest = min(versions) if min(versions) > 1 else 0
     key = replace(
         other,
         id=other.id if other.in_hsm else new_id(merge.context),
-        versions=versions,
+        versions=dict(sorted(versions.items())),
         latest=max(versions),
         min_available=oldest,
         min_encryption=min(max(serving.min_encryption, other.min_encryption, oldest), max(versions)),
@@ -383,8 +383,19 @@ async def _recover(merge: Merge, serving: Key, other: Key, numbers: Collection[i
     )
     key = _with_minimum(key, min(max(serving.min_decryption, oldest), key.latest))
     await check_restorable(merge.serving, key)
-    secrets = await _take_material(merge, other, versions)
     await store.reinstate(merge.serving, merge.context.new_name, _disabled(key), secrets)
+
+
+def _fill_gaps(versions: dict[int, Version], secrets: dict[int, Material], first: int) -> list[int]:
+    """Give each trimmed number from `first` on a copy of the next version, because a backup cannot have gaps.
+
+    Return these numbers, which the caller disables.
+    """
+    trimmed = [number for number in range(first, max(versions)) if number not in versions]
+    for number in reversed(trimmed):
+        versions[number] = versions[number + 1]
+        secrets[number] = secrets[number + 1]
+    return trimmed
 
 
 def _stricter(version: Version, counterpart: Version) -> Version:

@@ -275,6 +275,28 @@ async def test_deletion_outlasts_a_repair_that_only_had_to_retire_versions(site:
     assert not (await read(site, "transit/versions/x/2"))["enabled"]
 
 
+@on_one_node
+async def test_recovered_key_has_no_gap_where_the_serving_history_trimmed(site: Site) -> None:
+    async def rotate_and_trim(number: int) -> None:
+        await site.write(f"{KEY}/rotate")
+        await site.write(f"{KEY}/config", min_decryption_version=number, min_encryption_version=number)
+        await site.write(f"{KEY}/trim", min_available_version=number)
+
+    monday = await save(site)
+    await site.write(f"{KEY}/rotate")
+    await rotate_and_trim(3)
+    copy = await save(site)
+    await restore(site, monday)
+    await send_differences(site, **BOTH)
+    await restore(site, copy)
+    await rotate_and_trim(4)
+    await send_differences(site, recover_as="old")
+    for number in (2, 3, 4):
+        assert not (await read(site, f"transit/versions/old/{number}"))["enabled"]
+    await site.write("transit/keys/old/config", exportable=True, allow_plaintext_backup=True)
+    await site.write("transit/restore/again", backup=(await read(site, "transit/backup/old"))["backup"])
+
+
 async def adopt_after_a_trim(site: Site) -> tuple[bytes, bytes]:
     """Adopt version 3 without the trimmed version 2. Return the snapshots from before and after version 2."""
     monday = await save(site)
