@@ -61,7 +61,7 @@ def build_leader(
     runtime = base.runtime
     instrumented = consensus.instrumented
     destinations = ClusterDestinations(config.node_id, instrumented, base.network, base.workers, runtime.on_fatal)
-    upkeep = _build_upkeep(base, consensus, audit, destinations, later)
+    upkeep = _build_upkeep(base, consensus, audit, keys, destinations, later)
     snapshots = _build_snapshots(base, consensus, audit, upkeep)
     versions = VersionHistory(holdfast.__version__, instrumented, consensus.barrier, runtime)
     clients = ClientCount(config.node_id, instrumented, base.network, consensus.barrier, runtime)
@@ -108,13 +108,19 @@ def build_leader(
 
 
 def _build_upkeep(
-    base: BaseParts, consensus: ConsensusParts, audit: AuditParts, destinations: ClusterDestinations, later: Later
+    base: BaseParts,
+    consensus: ConsensusParts,
+    audit: AuditParts,
+    keys: KeyParts,
+    destinations: ClusterDestinations,
+    later: Later,
 ) -> Upkeep:
     return Upkeep(
         base.plugins,
         consensus=consensus.instrumented,
         barrier=consensus.barrier,
         replication=consensus.replication,
+        check_awake=keys.sealing.check_awake,
         revocations_per_s=base.config.leases.revocations_per_s,
         usage_interval_s=base.config.telemetry.usage_interval_s,
         metrics=base.metrics,

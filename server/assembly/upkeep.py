@@ -45,6 +45,7 @@ class Upkeep:
         consensus: Consensus,
         barrier: Callable[[], Barrier],
         replication: NodeReplication,
+        check_awake: Callable[[], None],
         revocations_per_s: float,
         usage_interval_s: float,
         metrics: Metrics,
@@ -57,6 +58,7 @@ class Upkeep:
         runtime: Runtime,
     ) -> None:
         self._replication = replication
+        self._check_awake = check_awake
         index = self._index = MountIndex(consensus, barrier, runtime.on_inconsistent)
         backends = Backends(
             host=plugin_host,
@@ -65,7 +67,7 @@ class Upkeep:
             index=index,
             runtime=runtime,
             is_secondary=replication.is_secondary,
-            check_side_effects=replication.fence.check_side_effects,
+            check_side_effects=self.check_side_effects,
             cluster_id=cluster_id,
             longest_ttl_s=settings.longest_ttl_s,
             default_ttl_s=settings.default_ttl_s,
@@ -81,7 +83,7 @@ class Upkeep:
             barrier=barrier,
             runtime=runtime,
             secondary=replication.is_secondary,
-            check_side_effects=replication.fence.check_side_effects,
+            check_side_effects=self.check_side_effects,
             event=event,
             run_subrequest=run_subrequest,
             index=index,
@@ -151,9 +153,17 @@ class Upkeep:
             runtime=runtime,
             observer=metrics,
             rate_per_s=revocations_per_s,
-            check_side_effects=replication.fence.check_side_effects,
+            check_side_effects=self.check_side_effects,
         )
         metrics.limits.add(*self._periodic.limits, self.leases.limit)
+
+    def check_side_effects(self) -> None:
+        """Raise Unavailable while another cluster may own the external systems.
+
+        That is so for a fenced primary, and for a node that has just woken: a peer may have been recovered meanwhile.
+        """
+        self._check_awake()
+        self._replication.fence.check_side_effects()
 
     async def stop(self) -> None:
         """Cancel the work that outlives a step of its loop. Stop the loops first."""
