@@ -207,7 +207,8 @@ class SimulationRun:
         probes = [self.clients.write(b"both")]
 
         def taken() -> bool:
-            if probes[-1].given_up:
+            # A sealed leader rejects every attempt at once, and time must pass for it to be unsealed.
+            if probes[-1].given_up and self.world.now_s > probes[-1].called_s + 0.05:
                 probes.append(self.clients.write(b"both"))
             return any(probe.acknowledged is not None for probe in probes)
 
