@@ -187,8 +187,16 @@ class RepeatedDeletion(msgspec.Struct, frozen=True, kw_only=True):
 
 def note_disabled(txn: Transaction, digest: str, deletion: RepeatedDeletion) -> None:
     """Remember that the repair of the difference with this digest disabled a deleted object."""
-    records.save(txn, f"{PREFIX}/{DISABLED}/{digest}", deletion)
-    txn.put(_deleted_path(deletion.difference), _COMPLETE)
+    for path, marker in encode_disabled(digest, deletion).items():
+        txn.put(path, marker)
+
+
+def encode_disabled(digest: str, deletion: RepeatedDeletion) -> dict[str, bytes]:
+    """Return what `note_disabled` stores, by path."""
+    return {
+        f"{PREFIX}/{DISABLED}/{digest}": msgspec.msgpack.encode(deletion),
+        _deleted_path(deletion.difference): _COMPLETE,
+    }
 
 
 async def was_deleted(txn: Transaction, difference: Difference) -> bool:

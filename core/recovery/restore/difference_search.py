@@ -17,7 +17,7 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, MergeRule, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.recovery.markers import ADOPTED, MERGED, list_disabled, load_disabled
+from holdfast.core.recovery.markers import ADOPTED, MERGED, encode_disabled, list_disabled, load_disabled
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.core.recovery.merge.planning import MergePlan, plan_merge
 from holdfast.core.recovery.restore.changes import Changes
@@ -26,6 +26,7 @@ from holdfast.core.recovery.restore.differences import REPLACED, TOKEN_STORE, Di
 from holdfast.core.recovery.restore.lineage import Order
 from holdfast.core.recovery.restore.past import Past
 from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
+from holdfast.core.recovery.restore.repeated_deletions import find_repeated_deletion
 from holdfast.core.recovery.restore.rewound import REWOUND
 from holdfast.core.recovery.restore.rotation_holds import HELD, encode_hold, hold_path
 from holdfast.core.recovery.restore.undone import UNDONE_FOLDERS
@@ -207,7 +208,11 @@ class DifferenceSearch:
         is_retired: whether another difference retires the whole object.
         """
         with self.tolerating_errors():
-            steps = [step for step, _ in (await self._plan(self.snapshot, rule, difference, changed)).remaining]
+            plan = await self._plan(self.snapshot, rule, difference, changed)
+            steps = [step for step, _ in plan.remaining]
+            if not steps and (deletion := find_repeated_deletion(rule, difference, changed, plan)):
+                digest, _ = difference.encode(self.snapshot.begin(), changed.records)
+                self.add(encode_disabled(digest, deletion))  # the snapshot has the object disabled already
             if all(is_retired and step is Step.RETIRE for step in steps):
                 return False
             if (

@@ -235,6 +235,19 @@ def test_deletion_covers_the_versions_of_another_history(
 
 
 @on_one_node
+async def test_deletion_of_a_disabled_key_covers_the_versions_of_another_history(site: Site) -> None:
+    await site.write("transit/versions/x/1", enabled=False)
+    snapshot = await save(site)
+    await site.write(f"{KEY}/rotate")
+    await restore(site, snapshot)
+    await soft_delete_key(site)
+    for _ in range(2):
+        await restore(site, snapshot)
+    await send_differences(site, **BOTH)
+    assert not (await read(site, "transit/versions/x/2"))["enabled"]
+
+
+@on_one_node
 async def test_deletion_of_a_managed_certificate_covers_the_versions_of_another_history(site: Site) -> None:
     path = "pki/managed/certificates/web"
     policy = {"subject": "CN=web", "key_type": "ec"}
