@@ -38,6 +38,17 @@ CORRECTIONS = (
         check="your restore procedure",
     ),
     Correction(
+        feature="Restores and replication",
+        area="deleted keys after a restore",
+        change="`snapshot repair` disables a soft-deleted transit key even if its versions were already retired, and"
+        " adopts later versions of a deleted key or managed certificate disabled",
+        action="Enable the versions that you need",
+        reason="security",
+        advisories=("HF-211",),
+        wider_access="",
+        check="your restore procedure",
+    ),
+    Correction(
         feature="KV secrets",
         area="restores from a safety copy",
         change="`kv restore` with a named snapshot always reads that snapshot, and takes its value if a cluster restore"
