@@ -122,7 +122,12 @@ def _has_own_batch(world: MemberWorld, node: Machine) -> bool:
     other = next(member for member in world.members if member is not node).read_log()
     entries = map(own.entry, range(own.base.index + 1, own.last_index + 1))
     return any(
-        entry.kind is Kind.BATCHES and other.at(entry.index) is not None and not _holds(other, entry)
+        entry.kind is Kind.BATCHES
+        and (
+            entry.term > other.base.term  # a trimmed entry has at most the term of the base
+            if entry.index < other.base.index
+            else other.at(entry.index) is not None and not _holds(other, entry)
+        )
         for entry in entries
     )
 

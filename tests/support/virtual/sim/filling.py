@@ -27,6 +27,9 @@ LOOK_S = 0.05
 STORE_S = 0.02
 VALUE_BYTES = 1800
 
+WAITING_MAX, TIMEOUT_S = 40, 3.0
+"""The client's open requests, and their timeout. As in the product, admitted writes are small beside the reserve."""
+
 
 class Filling:
     """The disks of one simulation, and the client that fills them."""
@@ -35,6 +38,7 @@ class Filling:
         self._world = world
         self._fronts = fronts
         self._asked = 0
+        self._waiting: set[int] = set()
         self._stored = 0
         self._deleted = 0
         self._rejected = False
@@ -83,7 +87,7 @@ class Filling:
                 return
             keys = tuple(b"bulk-%d" % old for old in range(self._deleted, min(number, self._deleted + 50)))
             self._ask(Batch(deletes=keys, request=self._new_id()))
-        else:
+        elif len(self._waiting) < WAITING_MAX:
             self._stored += 1
             self._ask(Batch(puts=(put,), request=self._new_id()))
         self._world.after(STORE_S, self._store)
@@ -97,7 +101,12 @@ class Filling:
         if leader is None:
             return
 
+        end_wait = partial(self._waiting.discard, self._asked)
+        self._waiting.add(self._asked)
+        self._world.after(TIMEOUT_S, end_wait)
+
         def done(result: Outcome | HoldfastError) -> None:
+            end_wait()
             if isinstance(result, HoldfastError):
                 if isinstance(result, NoSpace) and not self._rejected:
                     self._world.trace.count("refused for want of room", leader.node_id)
