@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import TypeVar, cast
+from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import Alias
@@ -97,9 +97,11 @@ async def delete_site_records(ctx: HandlerContext, view: StorageView, aliases: S
 async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:
     """Schedule a sub-prefix of the identity store for garbage collection, like the data of a disabled mount."""
     table = await mounts(view)
-    prefix = f"{identity_prefix(ctx.scope)}/{part}"
-    txn = transaction_of(cast("View", view))
-    view.put(MOUNTS_NAME, await encode_next_table(txn, ctx.scope, table.mounts, (*table.dropping, prefix)))
+    dropping = (*table.dropping, f"{identity_prefix(ctx.scope)}/{part}")
+    if isinstance(view, View):
+        view.put(MOUNTS_NAME, await encode_next_table(transaction_of(view), ctx.scope, table.mounts, dropping))
+    else:  # there are no revisions outside a node
+        view.put(MOUNTS_NAME, MountTable(table.mounts, dropping).encode())
 
 
 async def alias_mounts(ctx: HandlerContext, view: StorageView) -> MountTable:

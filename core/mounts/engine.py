@@ -280,7 +280,7 @@ class MountsEngine:
         if mount.records(ctx.scope) in table.dropping:  # garbage collection would delete the imported data
             raise FailedPrecondition("the mount was disabled during this import: import into a new cluster")
         await self._check_lockout(view, mount)
-        record = await _encode_table(ctx, view, {**others.mounts, path: mount})
+        record = await _encode_table(ctx.scope, view, {**others.mounts, path: mount})
         check_table_size(record, "the mount table", "disable unused mounts in Vault")
         view.put(MOUNTS_NAME, record)
         return Response()
@@ -307,7 +307,7 @@ class MountsEngine:
         await self._check_lockout(view, mount)
         if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
             (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
-        record = await _encode_table(ctx, view, {**table.mounts, path: mount})
+        record = await _encode_table(ctx.scope, view, {**table.mounts, path: mount})
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
         follow_up = None if mount.plugin is None else partial(self._start_binary, mount)
@@ -578,11 +578,11 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
     _checked_kind(ctx, path)
     table = await mount_table_in(view)
     mount = table.mounts.get(path)
-    assert isinstance(view, View)
     if unmounter is None:
         if mount is not None:
-            await _drop(transaction_of(view), table, ctx.scope, mount)
+            await _drop(view, table, ctx.scope, mount)
         return Response()
+    assert isinstance(view, View)
     if mount is None:  # as in Vault, disabling a missing mount succeeds
         return await unmounter.repeat(ctx, transaction_of(view), ctx.scope.path + path, table.dropping)
     if await is_mount_protected(transaction_of(view), ctx.scope, mount):  # before any lease is revoked
@@ -594,7 +594,7 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
             return None
         if await is_mount_protected(txn, ctx.scope, mount):
             raise FollowUpFailed(PROTECTED)
-        await _drop(txn, current, ctx.scope, mount)
+        await _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
         return mount.records(ctx.scope)
 
     return await unmounter.remove(
@@ -608,10 +608,10 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
     )
 
 
-async def _drop(txn: Transaction, table: MountTable, scope: Scope, mount: Mount) -> None:
+async def _drop(view: StorageView, table: MountTable, scope: Scope, mount: Mount) -> None:
     others = {path: other for path, other in table.mounts.items() if other.uuid != mount.uuid}
     dropping = (*table.dropping, mount.records(scope))
-    txn.put(scope.shared(MOUNTS_NAME), await encode_next_table(txn, scope, others, dropping))
+    view.put(MOUNTS_NAME, await _encode_table(scope, view, others, dropping))
 
 
 async def _move(ctx: HandlerContext, view: StorageView) -> Response:
@@ -632,7 +632,7 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     _check_path_available(MountTable(mounts), target)
     former_paths = former_paths_after_move(mount, source, target)
     moved = msgspec.structs.replace(mount, unused=False, was_moved=True, former_paths=former_paths)
-    view.put(MOUNTS_NAME, await _encode_table(ctx, view, {**mounts, target: moved}))
+    view.put(MOUNTS_NAME, await _encode_table(ctx.scope, view, {**mounts, target: moved}))
     warnings = []
     if isinstance(view, View):  # there are no rules or policies outside a node
         warnings += await copy_rules(ctx, transaction_of(view), source, target)
@@ -764,9 +764,12 @@ def _check_path_available(table: MountTable, path: str) -> None:
             )
 
 
-async def _encode_table(ctx: HandlerContext, view: StorageView, mounts: Mapping[str, Mount]) -> bytes:
-    assert isinstance(view, View)
-    return await encode_next_table(transaction_of(view), ctx.scope, mounts)
+async def _encode_table(
+    scope: Scope, view: StorageView, mounts: Mapping[str, Mount], dropping: Sequence[str] | None = None
+) -> bytes:
+    if not isinstance(view, View):  # there are no revisions outside a node
+        return MountTable(mounts, (await mount_table_in(view)).dropping if dropping is None else dropping).encode()
+    return await encode_next_table(transaction_of(view), scope, mounts, dropping)
 
 
 def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -> dict[str, Any]:

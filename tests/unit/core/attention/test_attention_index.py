@@ -218,7 +218,7 @@ async def test_mount_is_indexed_once_it_has_grown() -> None:
 
 
 def test_secondary_uses_and_updates_the_index_of_its_primary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(engine, "RECORDS_MAX", 19)  # fewer than the secrets; each checked folder also counts
+    monkeypatch.setattr(engine, "RECORDS_MAX", 29)  # fewer than the secrets; each checked folder also counts
 
     async def test(primary: Site, secondary: Site) -> None:
         await primary.write("sys/policies/acl/all", policy=rule("*"))
@@ -226,7 +226,7 @@ def test_secondary_uses_and_updates_the_index_of_its_primary(monkeypatch: pytest
         await primary.write("auth/approle/role/r", role_id="r", token_policies=["all"])
         secret_id = (await primary.write("auth/approle/role/r/secret-id"))["secret_id"]
         await secondary.follow(primary, PERFORMANCE)
-        for number in range(20):
+        for number in range(30):
             await primary.write(f"secret/data/{number}", **PLAIN)
         await asyncio.sleep(10)
         credentials = {"role_id": "r", "secret_id": secret_id}
