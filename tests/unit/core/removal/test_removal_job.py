@@ -221,7 +221,7 @@ async def test_failing_revocation_is_reported_and_retried_also_after_a_repetitio
         assert status["state"] == "waiting_for_leases"
         assert pending["failed_attempts"] >= min(attempts, 1)
         assert pending["error"]
-        node.jobs.advance(700)
+        node.jobs.advance(900)  # the longest backoff is 10 minutes, plus a quarter of jitter and a slot
     await node.ask("update", "lease/config/r", {"ttl": "1h"})
     await company.run_jobs()
     assert (await company.status(ann["entity_id"]))["state"] == "complete"
