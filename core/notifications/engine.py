@@ -14,18 +14,14 @@ from holdfast.core.imports.state import check_activated
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.notifications import destinations, payloads, transport
-from holdfast.core.notifications.filters import selects_type
+from holdfast.core.notifications.messages import ADDED, REMOVED, TEST, Format, Message
+from holdfast.core.notifications.ownership import Ownership, check_owners_rights
 from holdfast.core.notifications.records import (
-    ADDED,
     DESTINATIONS,
     MOUNT,
     PROGRESS,
-    REMOVED,
     SUBSCRIPTIONS,
-    TEST,
     Destinations,
-    Format,
-    Message,
     Position,
     Progress,
     Subscription,
@@ -55,10 +51,8 @@ from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
-from holdfast.core.plugin.requester import Requester, requester_of
+from holdfast.core.plugin.requester import requester_of
 from holdfast.core.strict_requests.fields import FilterTexts, without_blank
-from holdfast.core.tokens import ROOT_POLICY
-from holdfast.core.watch.subscription import EVENTS_MOUNT
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
 
@@ -67,18 +61,6 @@ PER_CLUSTER_MAX = 500
 
 TEST_TIMEOUT_S = 5.0
 """Shorter than a client's usual deadline."""
-
-ENDS_WITH_TOKEN = (
-    "messages stop when this token expires or is revoked. To avoid that, set the URL with the token of a login to a"  # noqa: S105
-    " built-in auth method, such as AppRole"
-)
-
-SEES_NO_SECRET = (
-    "no change of a secret is sent until the owner's policies allow it. They need read on sys/events/subscribe/kv*,"  # noqa: S105
-    ' and on the secrets the capabilities list and subscribe, with subscribe_event_types = ["*"]'
-)
-
-_UNCONFIRMED = "permission denied: the token's user or role was deleted or has changed: log in again"
 
 _GLOBS_MAX = 32
 _GLOB_CHARS_MAX = 256
@@ -140,7 +122,7 @@ class NotificationsEngine:
         rights: Callable[[], OwnerRights],
         runtime: Runtime,
     ) -> None:
-        self._rights = rights
+        self._ownership = Ownership(event_types, rights)
         self._event_types = event_types
         self._prepare = prepare
         self._check_side_effects = check_side_effects
@@ -184,19 +166,12 @@ class NotificationsEngine:
         elif ctx.data["ca_cert"] not in (None, subscription.ca_cert):
             raise InvalidArgument("ca_cert decides who receives the messages: send url with it", field="ca_cert")
         elif before is not None and (before.types, before.paths) != (subscription.types, subscription.paths):
-            _check_owners_rights(ctx, before.owner)
+            check_owners_rights(ctx, before.owner)
         records.save(tree, subscription.storage_path, subscription)
-        warnings = await self._list_warnings(subscription) if ctx.data["url"] else ()
+        warnings = await self._ownership.list_warnings(subscription) if ctx.data["url"] else ()
         if before is not None:
             return Response(warnings=warnings)
         return Response(data={"signing_secret": payloads.encode_secret(subscription.key)}, warnings=warnings)
-
-    async def _list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
-        warnings = [ENDS_WITH_TOKEN] if subscription.needs_token else []
-        selects_events = any(selects_type(subscription, one) for one in self._event_types)
-        if selects_events and not await self._rights().sees_any_secret(subscription):
-            warnings.append(SEES_NO_SECRET)
-        return tuple(warnings)
 
     async def _create(self, ctx: HandlerContext, txn: Transaction) -> Subscription:
         name = _NAME.read(ctx.fields["name"], "name")
@@ -241,30 +216,10 @@ class NotificationsEngine:
         destinations.check_url(url)
         if not destinations.allows_url(await _load_destinations(tree), url):
             raise FailedPrecondition(transport.HOST_NOT_ALLOWED)
-        await self._check_owner(ctx, subscription)
         ca_cert = subscription.ca_cert if ctx.data["ca_cert"] is None else ctx.data["ca_cert"]
         if ca_cert:
             _check_ca(ca_cert)
-        logins = self._rights().logins
-        login = await logins.find(tree, ctx.caller)
-        subscription = replace(subscription, url=url, ca_cert=ca_cert, owner=requester_of(ctx), login=login)
-        if await logins.confirm(tree, ctx.caller.scope, subscription, ctx.now) is None:
-            raise PermissionDenied(_UNCONFIRMED)
-        return subscription
-
-    async def _check_owner(self, ctx: HandlerContext, subscription: Subscription) -> None:
-        if ctx.caller.token.num_uses:
-            raise PermissionDenied("permission denied: a token with a use limit cannot own a subscription")
-        if not ctx.caller.accessor:  # it lacks what an auth method needs to confirm its login
-            raise PermissionDenied("permission denied: a batch token cannot own a subscription: use a service token")
-        routes = {one: f"/{EVENTS_MOUNT}subscribe/{one}" for one in self._event_types}
-        for message_type, route in (routes | dict.fromkeys((ADDED, REMOVED), "/sys/attention")).items():
-            if selects_type(subscription, message_type) and await ctx.allows(Operation.READ, route):
-                return
-        raise PermissionDenied(
-            "permission denied: the subscription would send nothing, because the token may see none of its types."
-            f" It needs read on {EVENTS_MOUNT}subscribe/TYPE or on sys/attention"
-        )
+        return await self._ownership.assign(ctx, tree, replace(subscription, url=url, ca_cert=ca_cert))
 
     async def _test(self, ctx: HandlerContext, tree: StorageView) -> Response:
         assert isinstance(tree, Transaction)
@@ -342,17 +297,6 @@ async def _check_named(ctx: HandlerContext) -> None:
         raise PermissionDenied(
             "permission denied: only a wildcard grants this request. Ask an administrator for a rule that names"
             f" {MOUNT}subscriptions/"
-        )
-
-
-def _check_owners_rights(ctx: HandlerContext, owner: Requester) -> None:
-    """A filter selects among what the owner sees, and both the receiver and the count of messages show the result."""
-    caller = requester_of(ctx)
-    is_same_identity = (caller.namespace_uuid, caller.entity_id) == (owner.namespace_uuid, owner.entity_id)
-    if ROOT_POLICY not in caller.policies and not (is_same_identity and set(caller.policies) == set(owner.policies)):
-        raise PermissionDenied(
-            "permission denied: types and paths select among what the owner may see, and the token's entity or policies"
-            " are not the owner's. To become the owner, send url with the change"
         )
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from holdfast.common.globs import matches_glob
-from holdfast.core.notifications.records import ADDED, REMOVED, AttentionItem, Message, Subscription
+from holdfast.core.notifications.messages import ADDED, REMOVED, AttentionItem, Message
+from holdfast.core.notifications.records import Subscription
 from holdfast.core.plugin.attention import Kind
 from holdfast.core.watch.events import Event
 

@@ -11,7 +11,8 @@ from datetime import datetime
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table, mount_table
-from holdfast.core.notifications.records import OwnerLogin, Subscription
+from holdfast.core.notifications.owner_records import OwnerLogin
+from holdfast.core.notifications.records import Subscription
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers import holder_credentials

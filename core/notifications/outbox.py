@@ -10,17 +10,8 @@ from typing import NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.notifications.records import (
-    ANNOUNCED,
-    GAP,
-    MESSAGES,
-    PROGRESS,
-    AnnouncedItem,
-    AttentionItem,
-    GapReason,
-    Message,
-    Progress,
-)
+from holdfast.core.notifications.messages import GAP, AnnouncedItem, AttentionItem, GapReason, Message
+from holdfast.core.notifications.records import ANNOUNCED, MESSAGES, PROGRESS, Progress
 from holdfast.core.plugin import records
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.storage.inconsistency import isolated

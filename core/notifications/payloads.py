@@ -10,7 +10,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from holdfast.core.notifications.records import ADDED, Format, Message, Subscription
+from holdfast.core.notifications.messages import ADDED, Format, Message
+from holdfast.core.notifications.records import Subscription
 from holdfast.core.plugin.helpers.times import rfc3339
 
 KEY_BYTES = 32

@@ -11,16 +11,9 @@ from msgspec.structs import replace
 from holdfast.cluster.raft.consensus import Applied, Transition
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.notifications.filters import may_select_below, selects_event
+from holdfast.core.notifications.messages import GapReason, Message
 from holdfast.core.notifications.outbox import Outbox, load_folder
-from holdfast.core.notifications.records import (
-    DESTINATIONS,
-    POSITION,
-    SUBSCRIPTIONS,
-    GapReason,
-    Message,
-    Position,
-    Subscription,
-)
+from holdfast.core.notifications.records import DESTINATIONS, POSITION, SUBSCRIPTIONS, Position, Subscription
 from holdfast.core.notifications.services import Services
 from holdfast.core.notifications.tail import Apply, Tail
 from holdfast.core.plugin import records

@@ -14,16 +14,14 @@ local/outbox/attention/<digest>                       `AnnouncedItem`
 from __future__ import annotations
 
 import enum
-import hashlib
 from datetime import datetime
 
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT_ID
-from holdfast.core.plugin.attention import Kind, Reason, Subject
+from holdfast.core.notifications.messages import Format, Message
+from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.plugin.requester import Requester
-from holdfast.core.request import Operation
-from holdfast.core.watch.events import Event
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.redacted import Redacted
 
@@ -40,19 +38,6 @@ MESSAGES = f"{OUTBOX}/messages"
 PROGRESS = f"{OUTBOX}/progress"
 ANNOUNCED = f"{OUTBOX}/attention"
 
-ADDED = "attention/added"
-REMOVED = "attention/removed"
-GAP = "gap"
-TEST = "test"
-"""The types of the messages that are not KV's events."""
-
-
-class Format(enum.StrEnum):
-    """The form of a message's body."""
-
-    STANDARD = enum.auto()
-    SLACK = enum.auto()
-
 
 class State(enum.StrEnum):
     """Whether a subscription's messages arrive."""
@@ -60,16 +45,6 @@ class State(enum.StrEnum):
     ACTIVE = enum.auto()
     FAILING = enum.auto()
     PAUSED = enum.auto()
-
-
-class GapReason(enum.StrEnum):
-    """Why messages may be missing."""
-
-    OVERFLOW = enum.auto()
-    INTERRUPTED = enum.auto()
-    MOUNT_CHANGED = enum.auto()
-    ACCESS = enum.auto()
-    REJECTED = enum.auto()
 
 
 class Destinations(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,17 +63,6 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     restore_id: bytes
     index: int
     format: int = FORMAT
-
-
-class OwnerLogin(Redacted, frozen=True, kw_only=True):
-    """The login from which an owner's token came."""
-
-    mount_uuid: str
-    metadata: dict[str, str]
-    """What the auth method needs to find the user or the role."""
-    policies: tuple[str, ...]
-    is_direct: bool = False
-    """Whether it issued the owner's token itself, and not an ancestor. Vault's logins record too little to count."""
 
 
 class Subscription(Redacted, frozen=True, kw_only=True):
@@ -142,50 +106,6 @@ class Subscription(Redacted, frozen=True, kw_only=True):
     def api_path(self) -> str:
         """Its path from the root namespace."""
         return f"{self.namespace}{MOUNT}subscriptions/{self.name}"
-
-
-class AttentionItem(Redacted, frozen=True, kw_only=True):
-    """An item of `sys/attention`, without its texts."""
-
-    base: str
-    """The path that `path` and `revealed_by` are relative to, from the root namespace."""
-    path: str
-    kind: Kind
-    revealed_by: tuple[Operation, str]
-    reason: Reason
-    due: datetime | None
-
-    @property
-    def subject(self) -> Subject:
-        """The object that needs attention."""
-        return Subject(self.kind, self.path, self.revealed_by)
-
-    @property
-    def digest(self) -> str:
-        """Identifies the item from one survey to the next."""
-        return hashlib.sha256(msgspec.json.encode((self.base, self.path, self.kind, self.reason))).hexdigest()[:32]
-
-
-class AnnouncedItem(Redacted, frozen=True, kw_only=True):
-    """An item that needs attention, and the IDs of the subscriptions that were told of it."""
-
-    item: AttentionItem
-    recipients: tuple[str, ...]
-    format: int = FORMAT
-
-
-class Message(Redacted, frozen=True, kw_only=True):
-    """Something to send. At most one of `event`, `item` and `gap` is set."""
-
-    id: str
-    type: str
-    time: datetime
-    event: Event | None = None
-    item: AttentionItem | None = None
-    gap: GapReason | None = None
-    recipients: tuple[str, ...] = ()
-    """The IDs of subscriptions."""
-    format: int = FORMAT
 
 
 class Progress(Redacted, frozen=True, kw_only=True):

@@ -12,7 +12,8 @@ from holdfast.core.attention.visibility import Visibility
 from holdfast.core.identity import with_identity
 from holdfast.core.notifications.filters import selects_attention, selects_type
 from holdfast.core.notifications.logins import OwnerLogins
-from holdfast.core.notifications.records import AttentionItem, Message, Subscription
+from holdfast.core.notifications.messages import AttentionItem, Message
+from holdfast.core.notifications.records import Subscription
 from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
 from holdfast.core.policy.guard import NeedsAuthorization

@@ -13,8 +13,9 @@ from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.imports.state import is_activated
 from holdfast.core.notifications import transport
 from holdfast.core.notifications.filters import selects_message
+from holdfast.core.notifications.messages import GAP, GapReason, Message
 from holdfast.core.notifications.outbox import Outbox, Waiting
-from holdfast.core.notifications.records import DESTINATIONS, GAP, MOUNT, Destinations, GapReason, Message, Subscription
+from holdfast.core.notifications.records import DESTINATIONS, MOUNT, Destinations, Subscription
 from holdfast.core.notifications.services import Services
 from holdfast.core.outbound.breaker import PROBE_INTERVAL_S
 from holdfast.core.outbound.caller import calling_for

@@ -14,8 +14,9 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.notifications.filters import may_select_below, selects_attention, selects_item, selects_type
+from holdfast.core.notifications.messages import ADDED, REMOVED, AttentionItem, GapReason, Message
 from holdfast.core.notifications.outbox import Outbox
-from holdfast.core.notifications.records import ADDED, REMOVED, AttentionItem, GapReason, Message, Subscription
+from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.rights import OwnerRights
 from holdfast.core.plugin.attention import AttentionContext, Kind, Reason
 from holdfast.core.plugin.helpers.times import system_default_ttl_s

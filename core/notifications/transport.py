@@ -9,7 +9,8 @@ from functools import partial
 from holdfast.common import http
 from holdfast.core.notifications import payloads
 from holdfast.core.notifications.destinations import allows_address, allows_url
-from holdfast.core.notifications.records import Destinations, Message, Subscription
+from holdfast.core.notifications.messages import Message
+from holdfast.core.notifications.records import Destinations, Subscription
 from holdfast.core.outbound import http_calls
 from holdfast.core.outbound.attempts import CircuitOpen
 from holdfast.core.outbound.tls_contexts import TlsSettings, shared_context

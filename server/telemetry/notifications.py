@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from holdfast.core.notifications.messages import GapReason
 from holdfast.core.notifications.notifier import Notifier
-from holdfast.core.notifications.records import GapReason, State
+from holdfast.core.notifications.records import State
 from holdfast.core.notifications.senders import OUTCOMES
 
 

@@ -33,7 +33,7 @@ from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.common.ldap_search import Person
-from holdfast.core.notifications.engine import ENDS_WITH_TOKEN, SEES_NO_SECRET
+from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN, SEES_NO_SECRET
 from holdfast.core.notifications.records import subscription_path
 from holdfast.core.notifications.senders import NOT_ENTITLED
 from holdfast.core.plugin.helpers.imported import IMPORTED

@@ -12,15 +12,8 @@ from support.fakes.webhook_receiver import WebhookReceiver, webhook_receiver
 
 from holdfast.core.notifications import payloads, transport
 from holdfast.core.notifications.destinations import allows_address, allows_url, parse_hosts
-from holdfast.core.notifications.records import (
-    ADDED,
-    AttentionItem,
-    Destinations,
-    Format,
-    Message,
-    Position,
-    Subscription,
-)
+from holdfast.core.notifications.messages import ADDED, AttentionItem, Format, Message
+from holdfast.core.notifications.records import Destinations, Position, Subscription
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.threads import run_in_thread
