@@ -16,9 +16,13 @@ from holdfast.storage.redacted import Redacted
 
 ADDED = "attention/added"
 REMOVED = "attention/removed"
+REMINDER = "expiry/reminder"
 GAP = "gap"
 TEST = "test"
-"""The types of the messages that are not KV's events."""
+"""The types of the messages that are not events."""
+
+ITEM_TYPES = ADDED, REMOVED, REMINDER
+"""The types of the messages about an item of `sys/attention`."""
 
 
 class Format(enum.StrEnum):

@@ -32,6 +32,12 @@ class Gap(Redacted, frozen=True):
     namespace: str
     mount_path: str = ""
     """Empty for the whole namespace."""
+    event_types: Sequence[str] = ()
+    """Those of the mount; empty for the whole namespace."""
+
+    def concerns(self, selects: Callable[[str], bool]) -> bool:
+        """Return whether a subscriber may have missed something. selects: takes an event's type."""
+        return not self.mount_path or any(map(selects, self.event_types))
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -46,6 +52,11 @@ class EventSource:
     barrier: Callable[[], Barrier]
     transaction: Callable[[], Transaction]
     runtime: Runtime
+
+    @property
+    def event_types(self) -> Sequence[str]:
+        """The types of all events."""
+        return self.describer.event_types
 
     async def read(self, transition: Transition) -> Sequence[Event | Gap]:
         """Return what a write means to subscribers. Raises Sealed, Inconsistent, TornRead and UnknownTerm."""
@@ -125,7 +136,7 @@ class EventSource:
         before, after = map(self._find_places, await self._decrypt(transition))
         changed = [mount_uuid for mount_uuid, place in before.items() if after.get(mount_uuid) != place]
         paths = {places[each][0] for each in changed for places in (before, after) if each in places}
-        return [Gap(scope.path, path) for path in sorted(paths)]
+        return [Gap(scope.path, path, self.event_types) for path in sorted(paths)]
 
     def _find_places(self, record: bytes | None) -> dict[str, tuple[str, str]]:
         """Return the path and the version of each mount with events in a table, by UUID."""

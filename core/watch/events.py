@@ -6,7 +6,20 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Protocol
 
+from holdfast.common.globs import matches_glob
 from holdfast.storage.redacted import Redacted
+
+VALUE_CHANGED = "value_changed"
+"""The detail that says whether a read now returns another version: "true" or "false"."""
+
+_DEFAULT_FAMILIES = ("kv-v1", "kv-v2", "attention")
+"""Never extend this: a subscriber to `*` may act on every message, and so must not get a type that it does not know."""
+
+
+def matches_type(event_type: str, glob: str) -> bool:
+    """Return whether a subscriber's pattern selects a type. `database/*` selects `database/rotate`; `*` does not."""
+    family = event_type.partition("/")[0]
+    return (family in _DEFAULT_FAMILIES or glob.startswith(family)) and matches_glob(event_type, glob)
 
 
 class MountEvent(Redacted, frozen=True, kw_only=True):
