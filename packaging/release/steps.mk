@@ -31,7 +31,7 @@ base:
 
 package: wheels
 	$(call report,building the Debian package)
-	packaging/debian/build $(WHEEL) $(FILES)
+	packaging/linux/build $(WHEEL) $(FILES)
 	$(call report,built the Debian package)
 
 manual:

@@ -36,7 +36,7 @@ def build_package(directory: Path) -> Path:
         return Path(existing)
     subprocess.run(["make", "-C", ROOT, "wheels", f"DIST={directory}"], check=True)
     (wheel,) = directory.glob("holdfast_secrets-*.whl")
-    subprocess.run([ROOT / "packaging/debian/build", wheel, directory], check=True)
+    subprocess.run([ROOT / "packaging/linux/build", wheel, directory], check=True)
     (package,) = directory.glob("*.deb")
     return package
 

@@ -1,4 +1,4 @@
-"""The Debian package's manual pages cover the commands. tests/systemd tests the package itself."""
+"""The Linux package's manual pages cover the commands. tests/systemd tests the package itself."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ from holdfast.client.cli.main import COMMANDS
 
 def test_each_command_has_a_page_with_its_subcommands_and_flags(tmp_path: Path) -> None:
     environment = {**os.environ, "SOURCE_DATE_EPOCH": "86400"}
-    subprocess.run([sys.executable, ROOT / "packaging/debian/manual_pages.py", tmp_path], env=environment, check=True)
+    subprocess.run([sys.executable, ROOT / "packaging/linux/manual_pages.py", tmp_path], env=environment, check=True)
 
     expected = {
         "holdfast",
