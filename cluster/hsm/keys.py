@@ -15,28 +15,15 @@ from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, ObjectClass
 from pkcs11.util.ec import decode_ec_private_key, encode_ec_public_key, encode_named_curve_parameters
 from pkcs11.util.rsa import decode_rsa_private_key, encode_rsa_public_key
 
+from holdfast.cluster.hsm.mechanisms import CURVES, NON_EXTRACTABLE, sign_digest
 from holdfast.cluster.hsm.messages import HsmRequest, HsmResponse
 
 _TAG_BITS = 128
-_NON_EXTRACTABLE = {Attribute.SENSITIVE: True, Attribute.EXTRACTABLE: False}
 _SESSION_OBJECT = {Attribute.TOKEN: False}
 _READABLE = {Attribute.TOKEN: False, Attribute.SENSITIVE: False, Attribute.EXTRACTABLE: True}
 
-_CURVES = {"ecdsa-p256": "secp256r1", "ecdsa-p256k": "secp256k1", "ecdsa-p384": "secp384r1", "ecdsa-p521": "secp521r1"}
 _AES = {"aes128-gcm96": 128, "aes256-gcm96": 256}
 
-_DIGEST_INFO = {
-    "RS256": bytes.fromhex("3031300d060960864801650304020105000420"),
-    "RS384": bytes.fromhex("3041300d060960864801650304020205000430"),
-    "RS512": bytes.fromhex("3051300d060960864801650304020305000440"),
-}
-"""The DigestInfo prefixes of PKCS #1 v1.5 (RFC 8017, 9.2)."""
-
-_PSS = {
-    "PS256": (Mechanism.SHA256, MGF.SHA256, 32),
-    "PS384": (Mechanism.SHA384, MGF.SHA384, 48),
-    "PS512": (Mechanism.SHA512, MGF.SHA512, 64),
-}
 _OAEP = {"RSA-OAEP": (Mechanism.SHA_1, MGF.SHA1, None), "RSA-OAEP-256": (Mechanism.SHA256, MGF.SHA256, None)}
 
 _HMACS = {"sha1": Mechanism.SHA_1_HMAC} | {
@@ -101,6 +88,10 @@ def run_operation(session: Any, order: HsmRequest) -> HsmResponse:
                 return _find(session, order)
             case "use":
                 return HsmResponse(data=_use(session, order))
+            case "open_managed" | "sign_managed":
+                from holdfast.cluster.hsm.managed_keys import run_managed_operation  # only it needs `cryptography`
+
+                return run_managed_operation(session, order)
     except pkcs11.NoSuchKey:
         if order.does == "hmac":
             return HsmResponse(problem="algorithm", message="this key version has no HMAC secret: rotate the key")
@@ -124,11 +115,11 @@ def _generate(session: Any, order: HsmRequest) -> bytes:
     _make_hmac_key(session, order)
     named = {"id": order.id, "label": order.label, "store": True}
     if order.type in _AES:
-        session.generate_key(KeyType.AES, _AES[order.type], template=_NON_EXTRACTABLE, **named)
+        session.generate_key(KeyType.AES, _AES[order.type], template=NON_EXTRACTABLE, **named)
         return b""
-    pair = {"public_template": _SESSION_OBJECT, "private_template": _NON_EXTRACTABLE, **named}
-    if order.type in _CURVES:
-        curve = {Attribute.EC_PARAMS: encode_named_curve_parameters(_CURVES[order.type])}
+    pair = {"public_template": _SESSION_OBJECT, "private_template": NON_EXTRACTABLE, **named}
+    if order.type in CURVES:
+        curve = {Attribute.EC_PARAMS: encode_named_curve_parameters(CURVES[order.type])}
         public, _ = session.create_domain_parameters(KeyType.EC, curve, local=True).generate_keypair(**pair)
         return _export_public_key(public, encode_ec_public_key)
     public, _ = session.generate_keypair(KeyType.RSA, int(order.type.removeprefix("rsa-")), **pair)
@@ -153,10 +144,10 @@ def _import(session: Any, order: HsmRequest) -> None:
         key = serialization.load_der_private_key(order.value, None, unsafe_skip_rsa_key_validation=True)
         form = serialization.PrivateFormat.TraditionalOpenSSL
         der = key.private_bytes(serialization.Encoding.DER, form, serialization.NoEncryption())
-        in_curve = order.type in _CURVES
+        in_curve = order.type in CURVES
         attributes = {**decode_ec_private_key(der), Attribute.SIGN: True} if in_curve else decode_rsa_private_key(der)
     named = {Attribute.ID: order.id, Attribute.LABEL: order.label, Attribute.TOKEN: True, Attribute.PRIVATE: True}
-    session.create_object({**attributes, **_NON_EXTRACTABLE, **named})
+    session.create_object({**attributes, **NON_EXTRACTABLE, **named})
 
 
 def _make_hmac_key(session: Any, order: HsmRequest) -> None:
@@ -164,7 +155,7 @@ def _make_hmac_key(session: Any, order: HsmRequest) -> None:
     named = {"id": order.id, "label": order.label, "store": True}
     try:
         session.generate_key(
-            KeyType.GENERIC_SECRET, _HMAC_BITS, template={**_NON_EXTRACTABLE, Attribute.SIGN: True}, **named
+            KeyType.GENERIC_SECRET, _HMAC_BITS, template={**NON_EXTRACTABLE, Attribute.SIGN: True}, **named
         )
     except pkcs11.PKCS11Error as error:
         if type(error).__name__ not in _UNSUPPORTED | _IMPORT_REJECTED:
@@ -208,21 +199,11 @@ def _use(session: Any, order: HsmRequest) -> bytes:
     if symmetric:
         return _use_symmetric(session, key, order)
     if order.does == "sign":
-        return _sign(key, order)
+        return sign_digest(key, order.algorithm, order.value)
     if order.algorithm in _OAEP:
         how = {"mechanism": Mechanism.RSA_PKCS_OAEP, "mechanism_param": _OAEP[order.algorithm]}
         return bytes(key.decrypt(order.value, **how))
     return bytes(key.decrypt(order.value, mechanism=Mechanism.RSA_PKCS))
-
-
-def _sign(key: Any, order: HsmRequest) -> bytes:
-    """Sign a digest. An ECDSA signature is r and s concatenated, as in JSON Web Signature."""
-    if order.algorithm in _DIGEST_INFO:
-        return bytes(key.sign(_DIGEST_INFO[order.algorithm] + order.value, mechanism=Mechanism.RSA_PKCS))
-    if order.algorithm in _PSS:
-        how = {"mechanism": Mechanism.RSA_PKCS_PSS, "mechanism_param": _PSS[order.algorithm]}
-        return bytes(key.sign(order.value, **how))
-    return bytes(key.sign(order.value, mechanism=Mechanism.ECDSA))
 
 
 def _use_symmetric(session: Any, key: Any, order: HsmRequest) -> bytes:

@@ -6,12 +6,14 @@ import asyncio
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
 import structlog
 
-from holdfast.cluster.hsm.messages import LENGTH_BYTES, HsmRequest, HsmResponse, HsmSettings, Login
+from holdfast.cluster.hsm.messages import LENGTH_BYTES, FoundKey, HsmRequest, HsmResponse, HsmSettings, Login
+from holdfast.cluster.hsm.signing_queue import SigningQueue
 from holdfast.cluster.seal.providers.processes import kill
 from holdfast.cluster.seal.providers.rejected_credentials import RejectedCredentials
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -57,6 +59,13 @@ class Hsm:
         self._lacks: set[tuple[str, str]] = set()
         """Those with which it failed last time, so that an outage does not make them acceptable."""
         self._check_after = 0.0
+        self._signing = SigningQueue()
+        self._opening = asyncio.Lock()  # so that two requests do not both generate a missing key
+
+    @property
+    def token(self) -> str:
+        """The token's label."""
+        return self._settings.token
 
     async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:
         """Generate a non-extractable key. Return its public key in DER, or empty bytes for a symmetric key."""
@@ -128,8 +137,29 @@ class Hsm:
         flags = await self._run(HsmRequest(operation="find", label="", value=msgspec.msgpack.encode(keys)), USE_S)
         return list(map(bool, flags))
 
+    async def open_managed_key(self, label: str, object_id: bytes, kind: str = "") -> FoundKey:
+        """Find the one private key with this label and ID, of which one may be empty.
+
+        kind: the type of the key to generate if there is none. Without it, a missing key raises FailedPrecondition.
+        """
+        order = HsmRequest(operation="open_managed", label=label, id=object_id, type=kind)
+        async with self._opening:
+            found = msgspec.msgpack.decode(await self._run(order, GENERATE_S), type=FoundKey)
+        self._signing.clear()
+        return found
+
+    async def sign_with_managed_key(
+        self, label: str, object_id: bytes, public: bytes, algorithm: str, digest: bytes, *, anonymous: bool = False
+    ) -> bytes:
+        """Return a signature that `public` verifies. Raises FailedPrecondition if the token lacks that key."""
+        order = HsmRequest(
+            operation="sign_managed", label=label, id=object_id, public=public, algorithm=algorithm, value=digest
+        )
+        return await self._signing.run(public, partial(self._run, order, USE_S), anonymous=anonymous)
+
     def on_unsealed(self) -> None:
         """Accept requests again; the next one logs in."""
+        self._signing.clear()
         self._closed = False
 
     def on_sealed(self, _reason: str) -> None:
@@ -182,6 +212,23 @@ class Hsm:
                 raise FailedPrecondition(
                     f"the HSM does not allow importing this key ({response.message}): generate the key in the"
                     " HSM, or import it without the HSM"
+                )
+            case "unusable":
+                raise FailedPrecondition(f"the key in the HSM cannot be registered: {response.message}")
+            case "replaced":
+                raise FailedPrecondition(
+                    "the HSM has another key under the managed key's label and ID, so nothing was signed: restore the"
+                    " registered key from the token's backup"
+                )
+            case "key" if order.operation == "open_managed":
+                raise FailedPrecondition(
+                    "the HSM has no private key with this label and ID: correct key_label and key_id (hexadecimal"
+                    " needs the prefix 0x), or set allow_generate_key"
+                )
+            case "key" if order.operation == "sign_managed":
+                raise FailedPrecondition(
+                    "the HSM does not hold the managed key: check that every node uses the same token, or restore the"
+                    " token from its own backup"
                 )
             case "key" if order.operation != "find":
                 raise FailedPrecondition(

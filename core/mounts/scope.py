@@ -77,6 +77,16 @@ def scope_of_local(prefix: str) -> Scope:
     return Scope("", names[2], "") if names[1] == NAMESPACE_DATA else ROOT
 
 
+def locate_mount(prefix: str) -> tuple[Scope, str] | None:
+    """Return the scope and the UUID of the mount that owns a storage prefix, or None. Only the scope's UUID is set."""
+    names = prefix.split("/")[1:]
+    scope = ROOT
+    if names[:1] == [NAMESPACE_DATA] and len(names) > 1:
+        scope = Scope("", names[1], "")
+        names = names[2:]
+    return (scope, names[1]) if names[:1] == [MOUNT_DATA] and len(names) > 1 else None
+
+
 def retained_prefix(scope: Scope, mount_prefix: str) -> str:
     """Return the storage prefix that receives the RETAINED folder of the disabled mount with this prefix."""
     name = f"disabled-mounts/{mount_prefix.rpartition('/')[2]}"

@@ -85,6 +85,8 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     delegated_auth_accessors: tuple[str, ...] = ()
     identity_token_key: str = ""
     trim_request_trailing_slashes: bool = False
+    granted_managed_keys: tuple[str, ...] = ()
+    """Those of `allowed_managed_keys` that an operator has written. Only they count. Requires feature level 8."""
 
 
 class SpecialPaths(msgspec.Struct, frozen=True, kw_only=True):

@@ -68,6 +68,12 @@ class Hsm(Protocol):
         """Destroy one object of a key, or all of them. Missing objects are ignored."""
         ...
 
+    async def sign_with_managed_key(
+        self, label: str, object_id: bytes, public: bytes, algorithm: str, digest: bytes, *, anonymous: bool = False
+    ) -> bytes:
+        """Sign a digest. Engines call `managed_keys.sign` instead, which checks the mount's grant."""
+        ...
+
 
 class NoHsm:
     """The Hsm of a node that has none configured. Every use of a key raises Unavailable."""
@@ -86,6 +92,8 @@ class NoHsm:
         raise Unavailable(
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )
+
+    sign_with_managed_key = use
 
     async def check_decryption(self, label: str, object_id: bytes, kind: str, algorithm: str, value: bytes) -> None:
         """Accept any algorithm, like an unreachable HSM."""
