@@ -7,11 +7,12 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.database_drivers import DRIVERS
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
-from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, find_libraries, is_allowed
+from holdfast.engines.database.drivers import Connections, find_libraries, is_allowed
 from holdfast.engines.database.records import CONFIG, STATIC, Binary, Config, StaticRole, find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -49,7 +50,7 @@ async def _diagnose_connection(connections: Connections, path: str, config: Conf
 
 def _connection_from_response(_kind: object, data: Mapping[str, Any]) -> Config:
     name = data["plugin_name"]
-    if data.get("plugin_version") or name not in (*DRIVERS, *USER_DRIVERS):
+    if data.get("plugin_version") or name not in DRIVERS:
         return Config(plugin_name=name, binary=Binary("", ""))
     details = data["connection_details"]
     settings = {key: value for key, value in details.items() if key not in Config.__struct_fields__}

@@ -1,4 +1,4 @@
-"""The registry of database drivers, and the limit on concurrent connections to each database."""
+"""Calls the database drivers, within the limit on concurrent connections to each database."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.common.database_drivers import DRIVERS, BuiltInDriver
 from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.outbound.caller import current_caller, in_lane
 from holdfast.core.outbound.resources import resources
@@ -20,41 +21,15 @@ from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
-from holdfast.core.plugin.internal.needs import PSYCOPG, PYMYSQL, Library
+from holdfast.core.plugin.internal.needs import Library
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.binary.driver import PluginUsers
-from holdfast.engines.database.driver import PASSWORD, USERNAME, Driver, Revocation, Target
+from holdfast.engines.database.driver import Driver, Revocation, Target
 from holdfast.engines.database.records import Config
 from holdfast.engines.database.sql_users import SqlUsers
 from holdfast.engines.database.users import NewUser, UserDriver
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Overloaded
-
-DRIVERS: Mapping[str, tuple[str, str]] = {
-    "postgresql-database-plugin": ("postgresql", "DRIVER"),
-    "mysql-database-plugin": ("mysql", "DRIVER"),
-    "mysql-aurora-database-plugin": ("mysql", "LEGACY_DRIVER"),
-    "mysql-rds-database-plugin": ("mysql", "LEGACY_DRIVER"),
-    "mysql-legacy-database-plugin": ("mysql", "LEGACY_DRIVER"),
-}
-"""The module and the name of the driver for each `plugin_name`. Modules are imported on first use, because their client
-libraries are slow to load and use a lot of memory.
-"""
-
-USER_DRIVERS: Mapping[str, tuple[str, str, str]] = {
-    "mongodb-database-plugin": ("mongodb", "DRIVER", "mongodb"),
-    "redis-database-plugin": ("redis", "DRIVER", "redis"),
-    "valkey-database-plugin": ("redis", "DRIVER", "redis"),
-}
-"""For each `plugin_name` of a database without SQL: the module, the name of its `UserDriver`, and the extra."""
-
-_LIBRARIES = {
-    "postgresql": PSYCOPG,
-    "mysql": PYMYSQL,
-    "mongodb": Library("pymongo", "mongodb"),
-    "redis": Library("redis", "redis"),
-}
-"""The client library of each driver's module."""
 
 CONNECTIONS_MAX = 4
 """The default limit on concurrent connections to a database, as in Vault."""
@@ -79,12 +54,12 @@ class Connections:
         """
         if plugin_name in self._drivers:
             return self._drivers[plugin_name]
-        if plugin_name not in DRIVERS:
-            known = ", ".join(sorted([*DRIVERS, *USER_DRIVERS]))
+        if plugin_name not in DRIVERS or not DRIVERS[plugin_name].is_sql:
+            known = ", ".join(sorted(DRIVERS))
             raise InvalidArgument(
                 f"plugin_name must be a database plug-in in the catalog, or one of {known}", field="plugin_name"
             )
-        driver: Driver = await _load(*DRIVERS[plugin_name], "databases")
+        driver: Driver = await _load(DRIVERS[plugin_name])
         self._drivers[plugin_name] = driver
         return driver
 
@@ -93,10 +68,10 @@ class Connections:
         if config.binary is not None:
             return self.plugins
         name = config.plugin_name
-        if name not in USER_DRIVERS:
+        if not is_nosql(name):
             return SqlUsers(await self.driver(name))
         if name not in self._user_drivers:
-            self._user_drivers[name] = await _load(*USER_DRIVERS[name])
+            self._user_drivers[name] = await _load(DRIVERS[name])
         return self._user_drivers[name]
 
     async def risks(self, config: Config) -> list[insecure.Risk]:
@@ -120,16 +95,7 @@ class Connections:
 
     async def log_in_as(self, config: Config, username: str, password: str, until: Deadline) -> None:
         """Log in as another user. Raises FailedPrecondition if the outcome would not depend on the password."""
-        if config.binary is not None:
-            raise FailedPrecondition("a binary plugin has no such test")
-        module = USER_DRIVERS[config.plugin_name][0] if config.plugin_name in USER_DRIVERS else ""
-        url = config.connection_url
-        if module != "redis" and not (USERNAME in url and PASSWORD in url):
-            raise FailedPrecondition(f"connection_url lacks {USERNAME} or {PASSWORD}")
-        if module == "mongodb":
-            if config.target.tls.certificate:
-                raise FailedPrecondition("the connection logs in with a client certificate")
-            url = (await _load("mongodb_connections", "static_user_url", "mongodb"))(config.target)
+        url = (await self.user_driver(config)).build_login_url(config)
         login = {"username": username, "password": password, "next_password": ""}
         await self.verify(msgspec.structs.replace(config, connection_url=url, **login), until)
 
@@ -238,20 +204,26 @@ class Connections:
             await driver.run(Target(url, username, tuple(passwords)), texts, until)
 
 
-async def _load(module_name: str, driver_name: str, extra: str) -> Any:
+async def _load(driver: BuiltInDriver) -> Any:
     try:
-        module = await asyncio.to_thread(import_module, f"{__package__}.{module_name}")
+        module = await asyncio.to_thread(import_module, f"{__package__}.{driver.module}")
     except ImportError as error:
         raise FailedPrecondition(
-            f"{error.name} is not installed on this node: run pip install 'holdfast-secrets[{extra}]' on every node"
+            f"{error.name} is not installed on this node:"
+            f" run pip install 'holdfast-secrets[{driver.extra}]' on every node"
         ) from None
-    return getattr(module, driver_name)
+    return getattr(module, driver.attribute)
+
+
+def is_nosql(plugin_name: str) -> bool:
+    """Return whether the name is that of a built-in driver for a database without SQL."""
+    return plugin_name in DRIVERS and not DRIVERS[plugin_name].is_sql
 
 
 def find_libraries(config: Config) -> list[Library]:
     """Return the client library of a connection. A binary plugin has none."""
-    driver = DRIVERS.get(config.plugin_name) or USER_DRIVERS.get(config.plugin_name)
-    return [] if driver is None or config.binary is not None else [_LIBRARIES[driver[0]]]
+    driver = DRIVERS.get(config.plugin_name)
+    return [] if driver is None or config.binary is not None else [Library(driver.library, driver.extra)]
 
 
 def is_allowed(config: Config, role: str) -> bool:

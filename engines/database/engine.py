@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from holdfast.common import insecure
+from holdfast.common.database_drivers import DRIVERS
 from holdfast.core.leases.repointing import Repointing
 from holdfast.core.plugin import (
     Boolean,
@@ -74,7 +75,7 @@ from holdfast.engines.database.credential_types import (
 from holdfast.engines.database.diagnostics import INVENTORY, diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, name_servers, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
-from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, check_allowed, is_allowed
+from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed, is_nosql
 from holdfast.engines.database.records import (
     CONFIG,
     DELETED_ROLES,
@@ -117,7 +118,7 @@ _CONFIG: Mapping[str, Field] = {
     "plugin_name": Text(
         "The database plugin, such as postgresql-database-plugin.",
         default=None,
-        refers_to=Reference("database plugin", "/sys/plugins/catalog/database", built_in=(*DRIVERS, *USER_DRIVERS)),
+        refers_to=Reference("database plugin", "/sys/plugins/catalog/database", built_in=tuple(DRIVERS)),
     ),
     "plugin_version": Text("The version of a binary plugin in the catalog.", default=None),
     "connection_url": Text(
@@ -513,7 +514,7 @@ class DatabaseEngine:
         self, view: StorageView, sent: dict[str, Any], other: Mapping[str, Any], before: Config | None
     ) -> Config:
         plugin_name = sent["plugin_name"]
-        if plugin_name in USER_DRIVERS:
+        if is_nosql(plugin_name):
             (await view.feature_level()).require(FeatureLevel.V0_4, plugin_name)
         driver = await self._connections.user_driver(Config(plugin_name=plugin_name))
         if before is not None and before.binary is not None:  # its TLS details would be lost

@@ -15,10 +15,10 @@ from holdfast.common.insecure import Risk
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database.driver import PASSWORD, Revocation, report_open_sessions
 from holdfast.engines.database.driver_parameters import MONGODB, parse_settings
-from holdfast.engines.database.mongodb_connections import Client, connect, parse_url
+from holdfast.engines.database.mongodb_connections import Client, connect, parse_url, static_user_url
 from holdfast.engines.database.mongodb_statements import ADMIN, parse_creation, parse_revocation, parse_write_concern
 from holdfast.engines.database.records import Config
-from holdfast.engines.database.users import NewUser
+from holdfast.engines.database.users import NewUser, require_login_placeholders
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 _NO_EFFECT_ERRORS = {
@@ -59,6 +59,12 @@ class MongodbDriver:
 
     def check_creation(self, statements: Sequence[str]) -> None:
         parse_creation(statements)
+
+    def build_login_url(self, config: Config) -> str:
+        require_login_placeholders(config.connection_url)
+        if config.target.tls.certificate:
+            raise FailedPrecondition("the connection logs in with a client certificate")
+        return static_user_url(config.target)
 
     def risks(self, config: Config) -> list[Risk]:
         if parse_url(config.target).verifies_server:

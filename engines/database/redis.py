@@ -80,6 +80,9 @@ class RedisDriver:
     def check_creation(self, statements: Sequence[str]) -> None:
         _parse_rules(statements)
 
+    def build_login_url(self, config: Config) -> str:
+        return config.connection_url  # unused: the login comes from `username` and `password`
+
     def risks(self, config: Config) -> list[Risk]:
         server = _parse_server(config)
         if server.tls and not server.insecure_tls:

@@ -13,7 +13,7 @@ from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.driver import PASSWORD, Driver, Revocation
 from holdfast.engines.database.records import SCRAM, Config
 from holdfast.engines.database.statements import SQL_QUOTE_CHARACTERS, decode_statements, is_sql_safe, render_statements
-from holdfast.engines.database.users import NewUser
+from holdfast.engines.database.users import NewUser, require_login_placeholders
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 
@@ -50,6 +50,10 @@ class SqlUsers:
     def check_creation(self, statements: Sequence[str]) -> None:
         if not decode_statements(statements):
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
+
+    def build_login_url(self, config: Config) -> str:
+        require_login_placeholders(config.connection_url)
+        return config.connection_url
 
     def risks(self, config: Config) -> list[Risk]:
         if self._driver.verifies_server(config.target):

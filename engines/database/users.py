@@ -10,9 +10,9 @@ from typing import Protocol
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Field
 from holdfast.core.plugin.side_effects import Deadline
-from holdfast.engines.database.driver import Revocation
+from holdfast.engines.database.driver import PASSWORD, USERNAME, Revocation
 from holdfast.engines.database.records import Config
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,7 +36,7 @@ class NewUser:
 
 
 class UserDriver(Protocol):
-    """Manages the users of one kind of database. To add one, register it in `drivers.py`.
+    """Manages the users of one kind of database. To add one, declare it in `common/database_drivers.py`.
 
     Statements arrive as the operator wrote them; an empty sequence selects the driver's default. No operation takes
     effect later than SIDE_EFFECT_S after `until`. An operation raises NothingDone if it is certain that nothing took
@@ -64,6 +64,13 @@ class UserDriver(Protocol):
 
     def check_creation(self, statements: Sequence[str]) -> None:
         """Raise a HoldfastError if these creation statements cannot create a user."""
+        ...
+
+    def build_login_url(self, config: Config) -> str:
+        """Return the `connection_url` with which to test another user's password.
+
+        Raises FailedPrecondition if the outcome of that login would not depend on the password.
+        """
         ...
 
     def risks(self, config: Config) -> list[Risk]:
@@ -106,3 +113,9 @@ class UserDriver(Protocol):
         An error that affects all users is raised.
         """
         ...
+
+
+def require_login_placeholders(url: str) -> None:
+    """Raise FailedPrecondition unless the URL takes both the username and the password from the connection."""
+    if USERNAME not in url or PASSWORD not in url:
+        raise FailedPrecondition(f"connection_url lacks {USERNAME} or {PASSWORD}")

@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.common import database_drivers
 from holdfast.common.content_digest import changed_fields
 from holdfast.common.extended_key_usages import is_restricted_only_in_holdfast, normalize_usage
 from holdfast.common.migration import kinds as catalog
@@ -67,7 +68,7 @@ async def has_known_connection(area: Area, path: str) -> bool:
     folder, _, name = path.partition("/")
     connection = name if folder == "config" else (await area.record(path)).get("db_name")
     record = await area.record(f"config/{connection}") if connection else {}
-    if not record or (record["plugin_name"] in _DATABASE_PLUGINS and not record.get("binary")):
+    if not record or (record["plugin_name"] in database_drivers.DRIVERS and not record.get("binary")):
         return True
     if record.get("binary") and await plugins.can_carry(area, path, str(connection)):
         return True
@@ -133,10 +134,6 @@ async def _parameters(area: Area, path: str) -> frozenset[str]:
 
 _LDAP = ("bindpass", "client_tls_key")
 _JWT = _stored("provider_config", oidc_client_secret="client_secret")  # noqa: S106
-_DATABASE_PLUGINS = frozenset(
-    f"{name}-database-plugin"
-    for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy", "mongodb", "redis", "valkey")
-)
 _DATABASE_OBJECTS = {
     "config": ("database connection", ""),
     "roles": ("role", "creds"),

@@ -7,11 +7,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from holdfast.common.database_drivers import DRIVERS
 from holdfast.core.binary.host.catalog import canonical_version
 from holdfast.core.plugin import HandlerContext
 from holdfast.engines.database.binary import details
 from holdfast.engines.database.binary.driver import PluginUsers
-from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS
 from holdfast.engines.database.records import Binary, Config
 from holdfast.proto.errors import InvalidArgument
 
@@ -30,7 +30,7 @@ def select_plugin(plugins: PluginUsers, ctx: HandlerContext, name: str, before: 
     requested = ctx.data["plugin_version"]
     stored = before.binary if before is not None and before.plugin_name == name else None
     version = stored.version if requested is None and stored else requested or ""
-    is_built_in = name in DRIVERS or name in USER_DRIVERS
+    is_built_in = name in DRIVERS
     if (is_built_in and not version) or plugins.find(name, "") is None:
         return None
     if (entry := plugins.find(name, version)) is None:

@@ -69,6 +69,9 @@ class PluginUsers:
     def check_creation(self, statements: Sequence[str]) -> None:
         """Accept any statements. Some plugins need none."""
 
+    def build_login_url(self, config: Config) -> str:  # noqa: ARG002
+        raise FailedPrecondition("a binary plugin has no such test")
+
     def risks(self, config: Config) -> list[Risk]:
         values = (str(value).lower() for name, value in config.settings.items() if _UNVERIFIED.search(name))
         if {"1", "t", "true"}.isdisjoint(values):

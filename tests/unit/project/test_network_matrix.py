@@ -11,7 +11,7 @@ from support.pytest_plugins.prerequisites import ROOT
 from holdfast.audit_devices.common.destinations import UNRESTRICTED
 from holdfast.cluster.peer.tls import Kind
 from holdfast.cluster.seal.providers.catalogue import TYPES
-from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS
+from holdfast.common.database_drivers import DRIVERS
 from holdfast.server.audit.settings import DEVICE_TYPES
 from holdfast.server.plugins import load
 
@@ -33,7 +33,7 @@ def test_every_kind_of_connection_has_a_row() -> None:
     kinds |= {f"seal/{name}" for name in TYPES}
     kinds |= {f"node/{_SESSIONS[kind]}" for kind in Kind} | {"node/join", "node/snapshots"}
     assert kinds - _LOCAL == {name.partition(":")[0] for name in ROWS}
-    assert {f"secret/database:{driver[0]}" for driver in (*DRIVERS.values(), *USER_DRIVERS.values())} <= ROWS.keys()
+    assert {f"secret/database:{driver.module}" for driver in DRIVERS.values()} <= ROWS.keys()
 
 
 def test_no_module_resolves_or_connects_by_itself() -> None:

@@ -37,9 +37,9 @@ from support.servers.slapd import PASSWORDS, slapd
 
 from holdfast import auth
 from holdfast.auth.cert.crls import FETCH_S
+from holdfast.common.database_drivers import DRIVERS
 from holdfast.core.outbound import breaker, destinations, resources
 from holdfast.core.pipeline import side_effects
-from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS
 from holdfast.engines.pki.acme import validation
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.proto.errors import (
@@ -76,7 +76,7 @@ PREAMBLES = {
 
 def test_every_registered_plugin_and_database_driver_has_a_case() -> None:
     assert {case.plugin for case in CASES} == PLUGINS.keys() - SELF_CONTAINED - {ACME}
-    modules = {driver[0] for driver in (*DRIVERS.values(), *USER_DRIVERS.values())}
+    modules = {driver.module for driver in DRIVERS.values()}
     assert {case.server for case in CASES if case.plugin == "secret/database"} == modules
 
 

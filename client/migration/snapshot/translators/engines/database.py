@@ -13,13 +13,10 @@ from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators import catalog
 from holdfast.client.migration.snapshot.translators.engines import rotations
 from holdfast.client.migration.snapshot.translators.engines.objects import report_root_rotation, translate_roles
+from holdfast.common import database_drivers
 
 _CONNECTION, _STATIC_ROLE = "database connection", "database static role"
 
-_PLUGINS = frozenset(
-    f"{name}-database-plugin"
-    for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy", "mongodb", "redis", "valkey")
-)
 
 _DETAILS = """
     connection_url username password username_template password_authentication auth_type self_managed
@@ -60,7 +57,7 @@ def _is_supported(scope: Scope, connection: str) -> bool:
 
 def is_built_in(plugin_name: str) -> bool:
     """Return whether Holdfast has its own driver for a plug-in."""
-    return plugin_name in _PLUGINS
+    return plugin_name in database_drivers.DRIVERS
 
 
 def _plugin_of(config: Mapping[str, Any]) -> catalog.Plugin:
