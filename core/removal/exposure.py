@@ -1,4 +1,4 @@
-"""Finds in the audit log what a person may have copied and no revocation takes back."""
+"""Finds in the audit log what a person may have copied, which no revocation undoes."""
 
 from __future__ import annotations
 
