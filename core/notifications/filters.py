@@ -5,26 +5,26 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from holdfast.common.globs import matches_glob
-from holdfast.core.notifications.messages import ADDED, REMOVED, AttentionItem, Message
+from holdfast.core.notifications.messages import ITEM_TYPES, AttentionItem, Message
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.plugin.attention import Kind
-from holdfast.core.watch.events import Event
+from holdfast.core.watch.events import Event, matches_type
 
 
 def selects_type(subscription: Subscription, message_type: str) -> bool:
     """Return whether a subscription wants the messages of a type."""
-    return not subscription.types or any(matches_glob(message_type, glob) for glob in subscription.types)
+    return any(matches_type(message_type, glob) for glob in subscription.types or ("*",))
 
 
 def selects_attention(subscription: Subscription) -> bool:
     """Return whether a subscription wants any change of `sys/attention`."""
-    return selects_type(subscription, ADDED) or selects_type(subscription, REMOVED)
+    return any(selects_type(subscription, one) for one in ITEM_TYPES)
 
 
 def selects_event(subscription: Subscription, event: Event) -> bool:
     """Return whether a subscription wants an event."""
     paths = [event.namespace + event.path]
-    if event.mount_version != "1" and (name := event.path.removeprefix(event.mount_path).partition("/")[2]):
+    if event.mount_version == "2" and (name := event.path.removeprefix(event.mount_path).partition("/")[2]):
         paths.append(event.namespace + event.mount_path + name)
     return selects_type(subscription, event.type) and _selects_path(subscription, paths)
 

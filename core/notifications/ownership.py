@@ -7,15 +7,10 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from holdfast.core.notifications.filters import selects_type
-from holdfast.core.notifications.messages import ADDED, REMOVED
-from holdfast.core.notifications.records import (
-    Subscription,
-)
+from holdfast.core.notifications.messages import ITEM_TYPES
+from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.rights import OwnerRights
-from holdfast.core.plugin import (
-    HandlerContext,
-    Operation,
-)
+from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.requester import Requester, requester_of
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.watch.subscription import EVENTS_MOUNT
@@ -65,7 +60,7 @@ class Ownership:
         if not ctx.caller.accessor:  # it lacks what an auth method needs to confirm its login
             raise PermissionDenied("permission denied: a batch token cannot own a subscription: use a service token")
         routes = {one: f"/{EVENTS_MOUNT}subscribe/{one}" for one in self._event_types}
-        for message_type, route in (routes | dict.fromkeys((ADDED, REMOVED), "/sys/attention")).items():
+        for message_type, route in (routes | dict.fromkeys(ITEM_TYPES, "/sys/attention")).items():
             if selects_type(subscription, message_type) and await ctx.allows(Operation.READ, route):
                 return
         raise PermissionDenied(

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from functools import partial
 from typing import TypeVar
 
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Applied, Transition
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.notifications.filters import may_select_below, selects_event
+from holdfast.core.notifications.chat import assign_recipients
+from holdfast.core.notifications.filters import may_select_below, selects_event, selects_type
 from holdfast.core.notifications.messages import GapReason, Message
 from holdfast.core.notifications.outbox import Outbox, load_folder
 from holdfast.core.notifications.records import DESTINATIONS, POSITION, SUBSCRIPTIONS, Position, Subscription
@@ -189,21 +191,31 @@ class Recorder:
         except (TornRead, UnknownTerm, Inconsistent):
             self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)
             return
+        selected = []
         for one in found:
-            await (self._record_gap(one) if isinstance(one, Gap) else self._record_event(one))
+            if isinstance(one, Gap):
+                await self._record_gap(one)
+            else:
+                selected.append((one, await self._select_recipients(one)))
+        for event, recipients in assign_recipients(selected):
+            message = Message(id=event.id, type=event.type, time=event.time, event=event)
+            self._outbox.add(message, [one.id for one in recipients])
 
-    async def _record_event(self, event: Event) -> None:
+    async def _select_recipients(self, event: Event) -> list[Subscription]:
         candidates = [one for one in self.subscriptions.values() if selects_event(one, event)]
-        recipients = await _select(candidates, lambda one: self._services.rights.sees_event(one, event))
-        self._outbox.add(Message(id=event.id, type=event.type, time=event.time, event=event), recipients)
+        return await _select(candidates, lambda one: self._services.rights.sees_event(one, event))
 
     async def _record_gap(self, gap: Gap) -> None:
         if not gap.mount_path:
             await self._load_subscriptions()
         prefix = gap.namespace + gap.mount_path
-        candidates = [one for one in self.subscriptions.values() if may_select_below(one, prefix)]
+        candidates = [
+            one
+            for one in self.subscriptions.values()
+            if may_select_below(one, prefix) and gap.concerns(partial(selects_type, one))
+        ]
         recipients = await _select(candidates, lambda one: self._services.rights.sees_events_below(one, prefix))
-        self._outbox.add_gap(recipients, GapReason.MOUNT_CHANGED)
+        self._outbox.add_gap([one.id for one in recipients], GapReason.MOUNT_CHANGED)
 
     async def _commit(self, writes: Sequence[tuple[str, records.Record | None]]) -> None:
         """Commit writes in their order, in as many batches as they need. No request reads them before it writes."""
@@ -229,15 +241,17 @@ class Recorder:
         return checked_job(txn, work, self._services.runtime.on_inconsistent)
 
 
-async def _select(candidates: Sequence[Subscription], sees: Callable[[Subscription], Awaitable[bool]]) -> list[str]:
-    """Return the IDs of the entitled candidates. The number of waiting messages must not reveal hidden writes."""
+async def _select(
+    candidates: Sequence[Subscription], sees: Callable[[Subscription], Awaitable[bool]]
+) -> list[Subscription]:
+    """Return the entitled candidates. The number of waiting messages must not reveal hidden writes."""
     selected = []
     for count, subscription in enumerate(candidates, 1):
         try:
             if await sees(subscription):
-                selected.append(subscription.id)
+                selected.append(subscription)
         except (Conflict, Inconsistent):  # the sender decides
-            selected.append(subscription.id)
+            selected.append(subscription)
         if not count % 10:
             await asyncio.sleep(0)
     return selected
