@@ -6,7 +6,7 @@ import hashlib
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, PublicKeyTypes
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     NoEncryption,
@@ -138,8 +138,3 @@ def export_private_key(private: bytes | PrivateKey, *, pem: bool, pkcs8: bool) -
 def fingerprint(public: bytes) -> bytes:
     """Return the SHA-256 fingerprint of a DER public key."""
     return hashlib.sha256(public).digest()
-
-
-def load_signing_key(private: bytes) -> CertificateIssuerPrivateKeyTypes:
-    """Load a PKCS #8 private key for signing certificates."""
-    return load(private)

@@ -29,6 +29,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
 from holdfast.core.plugin.records import save as save
+from holdfast.engines.pki import keys
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 USAGES = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")
@@ -197,6 +198,16 @@ class Key(Record, frozen=True, kw_only=True):
     enabled: bool | msgspec.UnsetType = msgspec.UNSET
     """False rejects new certificates, issuers and CSRs. Its issuers still sign CRLs and OCSP responses."""
 
+    @classmethod
+    def from_private(cls, private: bytes) -> Key:
+        """Return the record of a PKCS #8 key."""
+        return cls(private=private, type=keys.type_and_bits(keys.load(private).public_key())[0])
+
+    @property
+    def public(self) -> bytes:
+        """The SubjectPublicKeyInfo."""
+        return keys.public_of(self.private)
+
     def check_enabled(self, key_id: str) -> None:
         """Raise FailedPrecondition if the key is disabled."""
         if self.enabled is False:
@@ -335,16 +346,6 @@ async def _load_issuer(view: StorageView, issuer_id: str) -> Issuer:
     if issuer is None:
         raise MissingRecord("the index of issuers points to a missing issuer")
     return issuer
-
-
-async def load_private_key(view: StorageView, issuer: Issuer) -> bytes:
-    """Return an issuer's private key. Raise InvalidArgument if the key is not in this mount."""
-    key = await find(view, f"keys/{issuer.key_id}", Key) if issuer.key_id else None
-    if key is None:
-        raise InvalidArgument(
-            "the issuer cannot sign, because its private key is not in this mount", field="issuer_ref"
-        )
-    return key.private
 
 
 def new_id(ctx: HandlerContext) -> str:

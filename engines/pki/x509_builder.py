@@ -1,5 +1,6 @@
 """Building and signing of certificates, CSRs and CRLs. These functions use no storage and can run in a thread.
 
+Each function that signs takes the private key last, as a `Signer` passes it.
 String types and the order of extensions are Vault's, because Go's verifier compares names byte for byte.
 """
 
@@ -10,7 +11,7 @@ import re
 import warnings
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 from cryptography import x509
@@ -146,12 +147,8 @@ class SigningCa(msgspec.Struct, frozen=True, kw_only=True):
     """The signing CA. `certificate` is None for self-signing. `pss` selects PSS padding for RSA keys."""
 
     certificate: bytes | None = None
-    private: bytes
     signature_bits: int = 0
     pss: bool = False
-
-    def __repr__(self) -> str:
-        return "<SigningCa>"
 
 
 class CertificateTemplate(msgspec.Struct, frozen=True, kw_only=True):
@@ -212,11 +209,8 @@ class CrlTemplate(msgspec.Struct, frozen=True, kw_only=True):
     extensions: tuple[EncodedExtension, ...] = ()
 
 
-def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> bytes:
-    """Sign a certificate and return it in DER. `key`, if set, replaces the CA's private key.
-
-    Raise InvalidArgument if a value cannot be encoded in X.509.
-    """
+def sign(plan: CertificateTemplate, authority: SigningCa, key: keys.PrivateKey) -> bytes:
+    """Sign a certificate and return it in DER. Raise InvalidArgument if a value cannot be encoded in X.509."""
     public = keys.load_public(plan.public)
     signer = parse_ca(authority.certificate) if authority.certificate else None
     try:
@@ -237,7 +231,6 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
         builder = _add_extensions(builder, plan.extensions)
         if places := plan.urls.delta_crl_distribution_points:
             builder = builder.add_extension(x509.FreshestCRL(_distribution_points(places)), critical=False)
-        key = key or keys.load_signing_key(authority.private)
         certificate = builder.sign(
             key,
             digest(key, authority.signature_bits),
@@ -272,16 +265,13 @@ def _original_subject(plan: CertificateTemplate) -> bytes | None:
     return csr_subject(plan.request) if plan.authority and plan.request and not plan.reencode_request else None
 
 
-def reissue(certificate: bytes, urls: Urls, issuer: bytes, private: bytes) -> bytes:
+def reissue(certificate: bytes, urls: Urls, issuer: bytes, key: keys.PrivateKey) -> bytes:
     """Sign a DER certificate with another CA, replacing only the issuer's name, key identifier and URLs.
 
     Raise InvalidArgument if a value cannot be encoded in X.509.
     """
-    original, signer, key = (
-        parse_certificate(certificate),
-        parse_ca(issuer),
-        keys.load_signing_key(private),
-    )
+    original = parse_certificate(certificate)
+    signer = parse_ca(issuer)
     try:
         builder = x509.CertificateBuilder(
             issuer_name=signer.subject,
@@ -299,12 +289,12 @@ def reissue(certificate: bytes, urls: Urls, issuer: bytes, private: bytes) -> by
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}", field="certificate") from None
 
 
-def sign_crl(template: CrlTemplate, issuer: bytes, private: bytes, algorithm: str) -> bytes:
+def sign_crl(template: CrlTemplate, issuer: bytes, algorithm: str, key: keys.PrivateKey) -> bytes:
     """Sign a CRL and return it in DER. Raise InvalidArgument if a value cannot be encoded in X.509.
 
     algorithm: a name in SIGNATURE_ALGORITHMS, or "" for the key's default.
     """
-    signer, key = parse_ca(issuer), keys.load_signing_key(private)
+    signer = parse_ca(issuer)
     signature_hash, rsa_padding = signature_options(key, algorithm)
     try:
         revoked = [
@@ -337,19 +327,13 @@ def _add_extensions(builder: Builder, extensions: Iterable[EncodedExtension]) ->
     return builder
 
 
-def build_csr(
-    subject: Subject,
-    names: SubjectAltNames,
-    authority: SigningCa,
-    *,
-    constraints: bool,
-    key: Any = None,
-    key_usage: Sequence[str] = (),
-) -> bytes:
-    """Build a CSR and return it in DER. `key`, if set, replaces the private key in `authority`.
+def build_csr(plan: CertificateTemplate, authority: SigningCa, key: keys.PrivateKey) -> bytes:
+    """Return a DER CSR with a template's subject, names, key usages and basic constraints.
 
     Raise InvalidArgument if a value cannot be encoded in X.509.
     """
+    subject = plan.subject
+    names = plan.names
     try:
         builder = x509.CertificateSigningRequestBuilder(name_of(subject))
         if subject.source:
@@ -357,13 +341,12 @@ def build_csr(
         sans = list(_general_names(names))
         if sans and not names.others:
             builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
-        if key_usage:
-            builder = builder.add_extension(_key_usage(key_usage), critical=True)
+        if plan.key_usage:
+            builder = builder.add_extension(_key_usage(plan.key_usage), critical=True)
         if names.others:
             builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
-        if constraints:
+        if plan.constraints:
             builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        key = key or keys.load_signing_key(authority.private)
         csr = builder.sign(
             key,
             digest(key, authority.signature_bits),

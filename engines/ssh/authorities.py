@@ -14,7 +14,8 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.helpers.crypto.signers import Signer, StoredSigner
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names
@@ -49,6 +50,11 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return "<Authority>"
+
+
+def signer_of(ctx: HandlerContext, authority: Authority) -> Signer:
+    """Return an issuer's signer."""
+    return StoredSigner(ctx.compute, authority.private)
 
 
 async def find_default(view: StorageView) -> Authority | None:

@@ -36,7 +36,6 @@ from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
-from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
@@ -339,11 +338,7 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
         extensions=tuple(cert_extensions.items()),
     )
     algorithm = keys.SHA_256 if ctx.like_vault and role.algorithm_signer in ("", "default") else role.algorithm_signer
-    arguments = (template, authority.private, authority.public, algorithm)
-    if authority.public.startswith(keys.FAST_TYPES):
-        signed = await ctx.compute(run_without_thread, keys.sign_certificate, *arguments)
-    else:
-        signed = await ctx.compute(keys.sign_certificate, *arguments)
+    signed = await keys.sign_certificate(template, authorities.signer_of(ctx, authority), authority.public, algorithm)
     return {"serial_number": f"{serial:x}", "signed_key": f"{signed}\n"}
 
 

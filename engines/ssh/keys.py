@@ -1,4 +1,4 @@
-"""SSH keys and certificates in OpenSSH formats (PROTOCOL.certkeys). No I/O, but the library uses randomness."""
+"""SSH keys and certificates in OpenSSH formats (PROTOCOL.certkeys). The library uses randomness."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa,
 from holdfast.core.plugin import Field
 from holdfast.core.plugin.fields import Integers, coerce_map
 from holdfast.core.plugin.helpers.crypto import private_keys
+from holdfast.core.plugin.helpers.crypto.signers import Signer
 from holdfast.proto.errors import InvalidArgument
 
 _CURVES: dict[int, type[ec.EllipticCurve]] = {256: ec.SECP256R1, 384: ec.SECP384R1, 521: ec.SECP521R1}
@@ -32,11 +33,17 @@ RSA_BITS = (2048, 3072, 4096)
 SHA_1, SHA_256, _SHA_512 = "ssh-rsa", "rsa-sha2-256", "rsa-sha2-512"
 _HASHES = {SHA_256: hashes.SHA256(), _SHA_512: hashes.SHA512(), SHA_1: hashes.SHA1()}  # noqa: S303
 ALGORITHMS = tuple(_HASHES)
+_ECDSA_HASHES = {
+    "ecdsa-sha2-nistp256": hashes.SHA256(),
+    "ecdsa-sha2-nistp384": hashes.SHA384(),
+    "ecdsa-sha2-nistp521": hashes.SHA512(),
+}
+_RSA = "ssh-rsa"
 _FIDO_TYPES = ("sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com")
 _LENGTHS = Integers("The allowed lengths of a key type.", maximum=16384)
 _PRINCIPALS_MAX = 256
 
-FAST_TYPES = ("ssh-ed25519", "ecdsa-sha2-nistp256")
+_FAST_TYPES = ("ssh-ed25519", "ecdsa-sha2-nistp256")
 """The CA keys whose signature costs less than a switch to a thread."""
 
 RawPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
@@ -169,8 +176,8 @@ def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -
     raise InvalidArgument("the role does not allow keys of this type and length", field="public_key")
 
 
-def sign_certificate(template: CertificateTemplate, private: bytes, public: str, algorithm: str) -> str:
-    """Sign a certificate with a CA's key pair, and return it in OpenSSH format. algorithm: applies to an RSA key.
+async def sign_certificate(template: CertificateTemplate, signer: Signer, public: str, algorithm: str) -> str:
+    """Sign a certificate with a CA's key, and return it in OpenSSH format. algorithm: applies to an RSA key.
 
     The library's builder supports neither FIDO keys nor the choice of an RSA hash.
     """
@@ -193,7 +200,13 @@ def sign_certificate(template: CertificateTemplate, private: bytes, public: str,
         _strings(base64.b64decode(public.split()[1])),
     )
     body = b"".join(fields)
-    return _line(body + _strings(_signature(private_keys.load(private), body, algorithm)))
+    ca_type = public.split()[0]
+    name = (algorithm if algorithm in ALGORITHMS else _SHA_512) if ca_type == _RSA else ca_type
+    signature = await signer.sign(_sign, body, name, is_quick=ca_type in _FAST_TYPES)
+    if name in _ECDSA_HASHES:
+        numbers = utils.decode_dss_signature(signature)
+        signature = _strings(*(number.to_bytes(number.bit_length() // 8 + 1) for number in numbers))
+    return _line(body + _strings(_strings(name.encode(), signature)))
 
 
 def _options(pairs: tuple[tuple[str, str], ...]) -> bytes:
@@ -203,17 +216,13 @@ def _options(pairs: tuple[tuple[str, str], ...]) -> bytes:
     )
 
 
-def _signature(signer: Any, body: bytes, algorithm: str) -> bytes:
-    """Sign data and return the signature in SSH wire format."""
-    if isinstance(signer, rsa.RSAPrivateKey):
-        name = algorithm if algorithm in _HASHES else _SHA_512
-        return _strings(name.encode(), signer.sign(body, padding.PKCS1v15(), _HASHES[name]))
-    if isinstance(signer, ec.EllipticCurvePrivateKey):
-        by_size = {256: hashes.SHA256(), 384: hashes.SHA384(), 521: hashes.SHA512()}
-        numbers = utils.decode_dss_signature(signer.sign(body, ec.ECDSA(by_size[signer.key_size])))
-        encoded = _strings(*(number.to_bytes(number.bit_length() // 8 + 1) for number in numbers))
-        return _strings(f"ecdsa-sha2-nistp{signer.key_size}".encode(), encoded)
-    return _strings(b"ssh-ed25519", signer.sign(body))
+def _sign(body: bytes, algorithm: str, key: Any) -> bytes:
+    """Sign data with an algorithm that has an SSH name."""
+    if algorithm in _HASHES:
+        return bytes(key.sign(body, padding.PKCS1v15(), _HASHES[algorithm]))
+    if algorithm in _ECDSA_HASHES:
+        return bytes(key.sign(body, ec.ECDSA(_ECDSA_HASHES[algorithm])))
+    return bytes(key.sign(body))
 
 
 def _strings(*values: bytes) -> bytes:

@@ -12,7 +12,6 @@ from cryptography import x509
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
-from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import cluster_urls, keys, records
 from holdfast.engines.pki import encoding as forms
@@ -22,6 +21,7 @@ from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Certificate, Issuer, Urls
 from holdfast.engines.pki.role import Role
+from holdfast.engines.pki.signers import load_signer
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, sign, usages
 from holdfast.proto.errors import InvalidArgument
 
@@ -87,17 +87,14 @@ async def sign_and_store(
         constraints=role.basic_constraints_valid_for_non_ca,
         urls=await urls_of(view, issuer_id, issuer),
     )
+    ca = parse_ca(issuer.certificate)
     authority = SigningCa(
         certificate=issuer.certificate,
-        private=await records.load_private_key(view, issuer),
-        signature_bits=effective_signature_bits(ctx, role.signature_bits, parse_ca(issuer.certificate).key_type),
+        signature_bits=effective_signature_bits(ctx, role.signature_bits, ca.key_type),
         pss=role.use_pss,
     )
-    ca = parse_ca(issuer.certificate)
-    if ca.fast_key:
-        certificate = await ctx.compute(run_without_thread, sign, plan, authority)
-    else:
-        certificate = await ctx.compute(sign, plan, authority)
+    signer = await load_signer(ctx, view, issuer)
+    certificate = await signer.sign(sign, plan, authority, is_quick=ca.fast_key)
     name_constraints.check(certificate, issuer, ctx.now)
     if not role.no_store:
         record = Certificate(

@@ -47,6 +47,7 @@ from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import ALWAYS_ERR, Certificate, Issuer, Key, Urls
 from holdfast.engines.pki.references import KEY_REFERENCE
 from holdfast.engines.pki.role import SUBJECT, check_signature_bits, flag
+from holdfast.engines.pki.signers import load_signer, signer_of
 from holdfast.engines.pki.x509_builder import (
     CA_USAGES,
     SUBJECT_ORDERS,
@@ -154,11 +155,11 @@ SELF_ISSUED: Mapping[str, Field] = {
 async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a self-signed root CA."""
     data = ctx.data
-    key_id, private = await _key(ctx, view)
+    key_id, key = await _key(ctx, view)
     now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
     warnings += name_constraints.request_warnings(data)
     plan = CertificateTemplate(
-        public=keys.public_of(private),
+        public=key.public,
         subject=ca_subject.from_request(data),
         names=_names(data),
         authority=True,
@@ -171,13 +172,13 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
         urls=await _root_urls(view, warnings),
     )
     plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
-    certificate = await ctx.compute(certificates.sign, plan, _self_signer(ctx, private))
+    certificate = await signer_of(ctx, key).sign(certificates.sign, plan, _self_signing(ctx, key))
     issuer_id = await issuer_endpoints.add(ctx, view, certificate, data["issuer_name"])
     issuer = (await records.resolve_issuer(view, issuer_id))[1]
     if ctx.like_vault:  # Vault signs a root's CRLs as it signed the root
         issuer = msgspec.structs.replace(issuer, revocation_algorithm=certificates.algorithm_of(certificate))
         records.save(view, f"issuers/{issuer_id}", issuer)
-    body = {**format_certificate(data, certificate, issuer, private if ctx.fields["kind"] == EXPORTED else None)}
+    body = {**format_certificate(data, certificate, issuer, key.private if ctx.fields["kind"] == EXPORTED else None)}
     for name in ("ca_chain", "authority_key_id"):
         del body[name]
     identifiers = {
@@ -204,27 +205,21 @@ async def rotate_root(ctx: HandlerContext, view: StorageView) -> Response:
 async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a CSR for an intermediate CA, with a new or existing key."""
     data = ctx.data
-    key_id, private = await _key(ctx, view)
+    key_id, key = await _key(ctx, view)
     plan = CertificateTemplate(
-        public=keys.public_of(private),
+        public=key.public,
         subject=ca_subject.from_request(data),
         names=_names(data),
         constraints=data["add_basic_constraints"],
         key_usage=certificates.usages(data["key_usage"]),
     )
     plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
-    csr = await ctx.compute(_build_csr, plan, _self_signer(ctx, private))
+    csr = await signer_of(ctx, key).sign(certificates.build_csr, plan, _self_signing(ctx, key))
     pem = data["format"] != "der"
     body = {"csr": forms.pem(csr, "CERTIFICATE REQUEST") if pem else forms.to_base64(csr), "key_id": key_id}
     if ctx.fields["kind"] == EXPORTED:
-        body |= format_private_key(data, private)
+        body |= format_private_key(data, key.private)
     return Response(data=body)
-
-
-def _build_csr(plan: CertificateTemplate, authority: SigningCa) -> bytes:
-    return certificates.build_csr(
-        plan.subject, plan.names, authority, constraints=plan.constraints, key_usage=plan.key_usage
-    )
 
 
 async def _root_urls(view: StorageView, warnings: list[str]) -> Urls:
@@ -286,18 +281,18 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         if ctx.like_vault and data["other_sans"]:
             plan = certificates.with_other_names(plan, names.parse_requested_sans(data).others)
     plan = await ca_subject.preserve(view, plan, request, order=data["subject_order"])
+    signer = await load_signer(ctx, view, issuer)
     authority = SigningCa(
         certificate=issuer.certificate,
-        private=await records.load_private_key(view, issuer),
         signature_bits=_signature_bits(ctx, parse_ca(issuer.certificate).key_type),
         pss=data["use_pss"],
     )
-    certificate = await ctx.compute(certificates.sign, plan, authority)
+    certificate = await signer.sign(certificates.sign, plan, authority)
     try:
         name_constraints.check(certificate, issuer, ctx.now)
     except InvalidArgument:  # a CA's name, such as "Issuing", is not meant as a host name
         plan = msgspec.structs.replace(plan, names=_names({**data, "common_name": ""}))
-        certificate = await ctx.compute(certificates.sign, plan, authority)
+        certificate = await signer.sign(certificates.sign, plan, authority)
         name_constraints.check(certificate, issuer, ctx.now)
     await encoding_levels.check_issuer(view, certificate)
     _store_certificate(view, plan, certificate, issuer_id, issuer)
@@ -331,13 +326,9 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
             "the certificate and the issuer have different key types: unset require_matching_certificate_algorithms",
             field="certificate",
         )
-    signed = await ctx.compute(
-        certificates.reissue,
-        given[0],
-        await urls_of(view, issuer_id, issuer),
-        issuer.certificate,
-        await records.load_private_key(view, issuer),
-    )
+    urls = await urls_of(view, issuer_id, issuer)
+    signer = await load_signer(ctx, view, issuer)
+    signed = await signer.sign(certificates.reissue, given[0], urls, issuer.certificate)
     return Response(data={"certificate": forms.pem(signed), "issuing_ca": forms.pem(issuer.certificate)})
 
 
@@ -377,9 +368,9 @@ def _name_constraints(data: Mapping[str, Any], in_csr: x509.NameConstraints | No
 
 async def generate_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a key without a certificate."""
-    key_id, private = await _key(ctx, view)
+    key_id, key = await _key(ctx, view)
     body = {"key_id": key_id, "key_name": ctx.data["key_name"], "key_type": ctx.data["key_type"]}
-    return Response(data=body | (format_private_key(ctx.data, private) if ctx.fields["kind"] == EXPORTED else {}))
+    return Response(data=body | (format_private_key(ctx.data, key.private) if ctx.fields["kind"] == EXPORTED else {}))
 
 
 KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits", "key_name")} | {
@@ -387,8 +378,8 @@ KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits"
 }
 
 
-async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
-    """Return the id and private key for a CA: a new or an existing key, as the request path specifies."""
+async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, Key]:
+    """Return the id and the key for a CA: a new or an existing key, as the request path specifies."""
     kind, data = ctx.fields["kind"], ctx.data
     if kind == EXISTING:
         if ctx.like_vault and data["key_bits"] is not None:
@@ -401,19 +392,19 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
         if key is None:
             raise InvalidArgument("the mount has no such key", field="key_ref")
         key.check_enabled(key_id)
-        return key_id, key.private
+        return key_id, key
     if kind not in (INTERNAL, EXPORTED):
         raise InvalidArgument(
             "the path must end in internal, exported (which returns the private key once) or existing"
         )
     key_type = data["key_type"] or keys.DEFAULT_KEY_TYPE
     private = await ctx.generate(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"] or 0))
-    return await issuer_endpoints.add_key(ctx, view, private, data["key_name"]), private
+    key = Key(private=private, type=key_type)
+    return await issuer_endpoints.add_key(ctx, view, key, data["key_name"]), key
 
 
-def _self_signer(ctx: HandlerContext, private: bytes) -> SigningCa:
-    key_type, _ = keys.type_and_bits(keys.load(private).public_key())
-    return SigningCa(private=private, signature_bits=_signature_bits(ctx, key_type), pss=ctx.data["use_pss"])
+def _self_signing(ctx: HandlerContext, key: Key) -> SigningCa:
+    return SigningCa(signature_bits=_signature_bits(ctx, key.type), pss=ctx.data["use_pss"])
 
 
 def _signature_bits(ctx: HandlerContext, key_type: str) -> int:

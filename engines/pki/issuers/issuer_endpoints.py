@@ -111,17 +111,16 @@ _DEFAULT_SETTINGS: Mapping[str, Any] = {
 }
 
 
-async def add_key(ctx: HandlerContext, view: StorageView, private: bytes, name: str) -> str:
+async def add_key(ctx: HandlerContext, view: StorageView, key: Key, name: str) -> str:
     """Store a key and return its id. If the mount already has the key, return the existing id."""
     index = await records.load_index(view)
-    public = keys.public_of(private)
-    fingerprint = keys.fingerprint(public)
+    fingerprint = keys.fingerprint(key.public)
     for key_id, entry in index.keys.items():
         if entry.fingerprint == fingerprint:
             return key_id
     check_name(name, index.keys, "key_name")
-    key_id, (kind, _) = records.new_id(ctx), keys.type_and_bits(keys.load_public(public))
-    records.save(view, f"keys/{key_id}", Key(private=private, type=kind))
+    key_id = records.new_id(ctx)
+    records.save(view, f"keys/{key_id}", key)
     entry = IndexEntry(name=name, fingerprint=fingerprint)
     _update_index(view, index, keys={**index.keys, key_id: entry}, key=index.key or key_id)
     for issuer_id, issuer in (await reconciliation.reconcile(view, ctx.now)).items():
@@ -176,7 +175,7 @@ async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
     before = await records.load_index(view)
     pem_blocks = forms.blocks(ctx.data[field], field)
     key_ids = [
-        await add_key(ctx, view, keys.read_pem(block, field), "")
+        await add_key(ctx, view, Key.from_private(keys.read_pem(block, field)), "")
         for label, block in pem_blocks
         if label.endswith("PRIVATE KEY")
     ]
@@ -398,7 +397,7 @@ async def _key_response(ctx: HandlerContext, view: StorageView, key_id: str) -> 
     key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
     if key is None:
         raise _not_found(ctx, "key", "unable to find PKI key for reference: list the mount's keys at keys/")
-    public = keys.load_public(keys.public_of(key.private))
+    public = keys.load_public(key.public)
     subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
     name = (await records.load_index(view)).keys[key_id].name
     data = {"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": subject_key_id}
@@ -422,11 +421,10 @@ async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def import_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Import a PEM private key."""
-    private = keys.read_pem(ctx.data["pem_bundle"], "pem_bundle")
-    key_id = await add_key(ctx, view, private, ctx.data["key_name"])
+    key = Key.from_private(keys.read_pem(ctx.data["pem_bundle"], "pem_bundle"))
+    key_id = await add_key(ctx, view, key, ctx.data["key_name"])
     entry = (await records.load_index(view)).keys[key_id]
-    kind, _ = keys.type_and_bits(keys.load(private).public_key())
-    return Response(data={"key_id": key_id, "key_name": entry.name, "key_type": kind})
+    return Response(data={"key_id": key_id, "key_name": entry.name, "key_type": key.type})
 
 
 async def read_defaults(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

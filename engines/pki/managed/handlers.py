@@ -13,6 +13,7 @@ from holdfast.core.plugin import FeatureLevel, HandlerContext, Response, Storage
 from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.signers import StoredSigner
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
@@ -56,7 +57,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     exportable = reused is None or managed.current.exportable
     tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
     store.discard_pending_hsm_key(view, managed)
-    csr = await ctx.compute(build_policy_csr, policy, private)
+    csr = await StoredSigner(ctx.compute, private).sign(build_policy_csr, policy)
     if policy.issuer == UNKNOWN:
         pending = Pending(
             status=IN_PROGRESS,

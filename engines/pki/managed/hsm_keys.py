@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
@@ -11,7 +10,6 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.helpers.crypto import remote_keys
 from holdfast.core.plugin.helpers.crypto.hsm import (
     ID_BYTES,
     LEFTOVER,
@@ -22,9 +20,10 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     mark_for_destruction,
     require_hsm,
 )
-from holdfast.core.plugin.helpers.crypto.jose import from_jws
+from holdfast.core.plugin.helpers.crypto.signers import RemoteSigner
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.soft_delete import rules
+from holdfast.core.plugin.internal.context import inline
 from holdfast.core.plugin.side_effects import SideEffect, SideEffectContext
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
@@ -48,12 +47,6 @@ from holdfast.engines.pki.managed.policy_issuance import (
 from holdfast.proto.errors import Conflict, InvalidArgument
 
 T = TypeVar("T")
-
-_ECDSA_ALGORITHMS: Mapping[str, tuple[str, Any]] = {
-    "ecdsa-p256": ("ES256", hashlib.sha256),
-    "ecdsa-p384": ("ES384", hashlib.sha384),
-    "ecdsa-p521": ("ES512", hashlib.sha512),
-}
 
 
 class HsmKeyMaterial(msgspec.Struct, frozen=True, kw_only=True):
@@ -191,17 +184,11 @@ async def prepare_key(
         public = await generate_hsm_key(hsm, label, object_id, kind)
     else:
         public = keys.public_der(_certificate(managed.current).public_key())
-    algorithm, hash_function = _ECDSA_ALGORITHMS.get(kind, ("RS256", hashlib.sha256))
-
-    async def sign(data: bytes) -> bytes:
-        signature = await hsm.use(label, object_id, kind, "sign", algorithm, hash_function(data).digest())
-        return from_jws(signature) if kind in _ECDSA_ALGORITHMS else signature
-
-    request = await remote_keys.signed(partial(build_policy_csr, policy, b""), public, sign)
+    signer = RemoteSigner(inline, public, partial(hsm.use, label, object_id, kind, "sign"))
+    request = await signer.sign(build_policy_csr, policy)
     certificate = b""
     if policy.issuer == SELF:
-        arguments = policy, int(ctx.now.timestamp()), records.new_serial(ctx), b""
-        certificate = await remote_keys.signed(partial(self_sign, *arguments), public, sign)
+        certificate = await signer.sign(self_sign, policy, int(ctx.now.timestamp()), records.new_serial(ctx))
     return HsmKeyMaterial(public=public, request=request, certificate=certificate)
 
 

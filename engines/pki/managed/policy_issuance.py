@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
+from holdfast.core.plugin.helpers.crypto.signers import StoredSigner
 from holdfast.core.plugin.helpers.crypto.x509_reader import is_issued_by, parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
@@ -81,7 +82,8 @@ async def issue_version(
     """Issue a version for a private key. Raise InvalidArgument if the role does not allow the certificate."""
     policy = managed.policy
     if policy.issuer == SELF:
-        certificate = await ctx.compute(self_sign, policy, int(ctx.now.timestamp()), records.new_serial(ctx), private)
+        signer = StoredSigner(ctx.compute, private)
+        certificate = await signer.sign(self_sign, policy, int(ctx.now.timestamp()), records.new_serial(ctx))
         version = version_of(ctx, certificate, (), tags)
     else:
         version = await sign_with_role(ctx, view, managed, keys.public_of(private), tags)
@@ -201,12 +203,10 @@ async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
     return name, role
 
 
-def build_policy_csr(policy: Policy, private: bytes, key: Any = None) -> bytes:
-    """Return a DER CSR for the policy. `key`, if set, signs instead of `private`."""
-    authority = SigningCa(private=private)
-    return certificates.build_csr(
-        parse_subject(policy.subject), names_of(policy), authority, constraints=False, key=key
-    )
+def build_policy_csr(policy: Policy, key: keys.PrivateKey) -> bytes:
+    """Return a DER CSR for the policy."""
+    plan = CertificateTemplate(public=b"", subject=parse_subject(policy.subject), names=names_of(policy))
+    return certificates.build_csr(plan, SigningCa(), key)
 
 
 def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...], tags: dict[str, str]) -> Version:
@@ -252,8 +252,8 @@ def names_of(policy: Policy) -> SubjectAltNames:
     )
 
 
-def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = None) -> bytes:
-    """Return a self-signed certificate in DER. `key`, if set, signs instead of `private`."""
+def self_sign(policy: Policy, now: int, serial: int, key: keys.PrivateKey) -> bytes:
+    """Return a self-signed certificate in DER."""
     not_after = months_after(datetime.fromtimestamp(now, UTC), policy.months)
     subject = parse_subject(policy.subject)
     sans = names.names(VERBATIM, names_of(policy), subject.common_name, Caller(), repeat_cn=True)
@@ -261,7 +261,7 @@ def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = 
     # Azure's clients expect the names in the policy's order.
     sans = msgspec.structs.replace(sans, dns=tuple(sorted(sans.dns, key=lambda name: written.index(name.lower()))))
     plan = CertificateTemplate(
-        public=keys.public_der(key) if key else keys.public_of(private),
+        public=keys.public_der(key),
         subject=subject,
         names=sans,
         serial=serial,
@@ -271,4 +271,4 @@ def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = 
         purposes=policy.purposes,
         constraints=True,
     )
-    return certificates.sign(plan, SigningCa(private=private), key)
+    return certificates.sign(plan, SigningCa(), key)

@@ -65,15 +65,17 @@ def _encode_entry(serial: int, revoked: int, reason: int) -> bytes:
     return bytes((asn1.SEQUENCE, len(content))) + content
 
 
-def sign_pages(template: CrlTemplate, pages: Sequence[bytes], issuer: bytes, private: bytes, algorithm: str) -> bytes:
+def sign_pages(
+    template: CrlTemplate, pages: Sequence[bytes], issuer: bytes, algorithm: str, key: keys.PrivateKey
+) -> bytes:
     """Like `sign_crl`, for a template without entries and the results of `encode_page`."""
-    empty = sign_crl(template, issuer, private, algorithm)
+    empty = sign_crl(template, issuer, algorithm, key)
     if not any(pages):
         return empty
     body, algorithm_id, _ = asn1.split(empty)
     *fields, extensions = asn1.split(body)
     body = asn1.join(asn1.SEQUENCE, *fields, asn1.join(asn1.SEQUENCE, *pages), extensions)
-    signature = _sign(body, keys.load(private), algorithm)
+    signature = _sign(body, key, algorithm)
     return asn1.join(asn1.SEQUENCE, body, algorithm_id, asn1.join(asn1.BIT_STRING, b"\x00", signature))
 
 

@@ -34,6 +34,7 @@ from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import effects, encoding, records
 from holdfast.engines.pki.records import CrlSettings, Issuer
+from holdfast.engines.pki.signers import load_signer
 from holdfast.engines.pki.x509_builder import CrlEntry, CrlTemplate, EncodedExtension, sign_crl
 from holdfast.proto.errors import InvalidArgument
 
@@ -145,8 +146,8 @@ async def _sign(
         base_number=data["delta_crl_base_number"],
         extensions=extensions,
     )
-    private = await records.load_private_key(view, issuer)
-    der = await ctx.compute(sign_crl, template, issuer.certificate, private, issuer.revocation_algorithm)
+    signer = await load_signer(ctx, view, issuer)
+    der = await signer.sign(sign_crl, template, issuer.certificate, issuer.revocation_algorithm)
     return {"crl": encoding.to_base64(der) if data["format"] == "der" else f"{encoding.pem(der, 'X509 CRL')}\n"}
 
 

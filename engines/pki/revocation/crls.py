@@ -16,6 +16,7 @@ from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import CrlSettings, Issuer
 from holdfast.engines.pki.revocation import crl_encoding, freshness, ledger
 from holdfast.engines.pki.revocation.ledger import CLOCK_SKEW_S, Backdated, Revocations
+from holdfast.engines.pki.signers import load_signer
 from holdfast.engines.pki.x509_builder import CrlTemplate
 from holdfast.proto.errors import Unavailable
 
@@ -81,10 +82,10 @@ async def _build(
     last_pages = {shard: await ledger.read_page(view, shard, one, one.last_page) for shard, one in listed.items()}
     async with build.lock:
         if not build.der:
-            private = await records.load_private_key(view, issuer)
+            signer = await load_signer(ctx, view, issuer)
             pages = await _encode_pages(view, listed, last_pages, since, template.this_update + CLOCK_SKEW_S)
-            build.der = await ctx.compute(
-                crl_encoding.sign_pages, template, pages, issuer.certificate, private, issuer.revocation_algorithm
+            build.der = await signer.sign(
+                crl_encoding.sign_pages, template, pages, issuer.certificate, issuer.revocation_algorithm
             )
     return build.der
 

@@ -15,13 +15,13 @@ from cryptography.x509 import ocsp
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.x509_reader import hash_name_and_key, parse_certificate
-from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Issuer
 from holdfast.engines.pki.revocation import freshness, ledger
+from holdfast.engines.pki.signers import load_signer
 
 REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
 
@@ -107,12 +107,8 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     )
     recent = await view.parsed(issuer_path, _RecentResponses)
     if (body := recent.find(statement)) is None:
-        private = await records.load_private_key(view, issuer)
-        if parse_ca(issuer.certificate).fast_key:
-            signed: bytes = await ctx.compute(run_without_thread, _sign_response, statement, private)
-        else:
-            signed = await ctx.compute(_sign_response, statement, private)
-        body = signed
+        signer = await load_signer(ctx, view, issuer)
+        body = await signer.sign(_sign_response, statement, is_quick=parse_ca(issuer.certificate).fast_key)
         recent.add(statement, body)
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 
@@ -141,7 +137,7 @@ def _hash_issuer(certificate: bytes, algorithm: Callable[[], hashes.HashAlgorith
     return hash_name_and_key(certificate, algorithm())
 
 
-def _sign_response(statement: _Statement, private: bytes) -> bytes:
+def _sign_response(statement: _Statement, key: keys.PrivateKey) -> bytes:
     request = ocsp.load_der_ocsp_request(statement.request)
     builder = (
         ocsp.OCSPResponseBuilder()
@@ -161,7 +157,6 @@ def _sign_response(statement: _Statement, private: bytes) -> bytes:
     for extension in request.extensions:
         if extension.oid == x509.OCSPNonce.oid:
             builder = builder.add_extension(extension.value, critical=False)
-    key = keys.load_signing_key(private)
     digest, _ = certificates.signature_options(key, statement.algorithm)  # the library cannot sign these with PSS
     return builder.sign(key, digest).public_bytes(Encoding.DER)
 

@@ -110,10 +110,12 @@ class AcmeClient:
         return found
 
     async def finalize(self, order: Any, *names: str, common_name: str = "") -> Any:
-        authority = certificates.SigningCa(private=keys.new_key("ec", 256))
+        self.certificate_key = keys.new_key("ec", 256)
         subject = certificates.Subject(common_name=common_name)
-        request = certificates.build_csr(subject, certificates.SubjectAltNames(dns=names), authority, constraints=False)
-        self.certificate_key = authority.private
+        plan = certificates.CertificateTemplate(
+            public=b"", subject=subject, names=certificates.SubjectAltNames(dns=names)
+        )
+        request = certificates.build_csr(plan, certificates.SigningCa(), keys.load(self.certificate_key))
         return await self.ask(order["finalize"], {"csr": b64(request)})
 
     async def certificate(self, *names: str) -> str:

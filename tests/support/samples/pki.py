@@ -14,9 +14,10 @@ from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgu
 
 def request(common_name: str, *dns: str, kind: str = "ec", bits: int = 256) -> str:
     """A certificate signing request, in PEM."""
-    authority = certificates.SigningCa(private=keys.new_key(kind, bits))
     subject, names = certificates.Subject(common_name=common_name), certificates.SubjectAltNames(dns=dns)
-    return forms.pem(certificates.build_csr(subject, names, authority, constraints=False), "CERTIFICATE REQUEST")
+    plan = certificates.CertificateTemplate(public=b"", subject=subject, names=names)
+    csr = certificates.build_csr(plan, certificates.SigningCa(), keys.generate(kind, bits))
+    return forms.pem(csr, "CERTIFICATE REQUEST")
 
 
 def authority(common_name: str) -> tuple[str, str]:
@@ -30,7 +31,7 @@ def authority(common_name: str) -> tuple[str, str]:
         not_after=2_100_000_000,
         authority=True,
     )
-    made = certificates.sign(plan, certificates.SigningCa(private=private))
+    made = certificates.sign(plan, certificates.SigningCa(), keys.load(private))
     return forms.pem(made), keys.export_private_key(private, pem=True, pkcs8=True).decode()
 
 

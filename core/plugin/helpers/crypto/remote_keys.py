@@ -19,26 +19,26 @@ async def signed(build: Callable[[Any], bytes], public: bytes, sign: Callable[[b
     """
     key, asked = serialization.load_der_public_key(public), list[bytes]()
 
-    def remember(data: bytes) -> bytes:
+    def remember(data: bytes, *_: Any) -> bytes:
         asked.append(data)
         return b""
 
-    build(_key(key, remember))
+    build(stand_in(key, remember))
     signature = await sign(asked[0])
 
-    def supply_signature(data: bytes) -> bytes:
+    def supply_signature(data: bytes, *_: Any) -> bytes:
         assert data == asked[0], "the second build must sign the same data"
         return signature
 
-    return build(_key(key, supply_signature))
+    return build(stand_in(key, supply_signature))
 
 
-def _key(public: Any, sign: Callable[[bytes], bytes]) -> Any:
+def stand_in(public: Any, sign: Callable[..., bytes]) -> Any:
     """Return a stand-in private key. The library only checks its class and calls `sign` and `public_key`."""
     base = _BASES[isinstance(public, rsa.RSAPublicKey)]
     members: dict[str, Any] = dict.fromkeys(base.__abstractmethods__, _reject)
     members["public_key"] = lambda _: public
-    members["sign"] = lambda _, data, *how: sign(data)  # noqa: ARG005
+    members["sign"] = lambda _, *request: sign(*request)
     members |= {name: getattr(public, name) for name in ("curve", "key_size") if hasattr(public, name)}
     return type("RemoteKey", (base,), members)()
 

@@ -7,7 +7,7 @@ import pytest
 from support.node.pki import WEB, issued, pki
 
 from holdfast.core.background.worker_pool import WorkerPool
-from holdfast.engines.pki import keys
+from holdfast.core.plugin.helpers.crypto import private_keys
 
 
 @pytest.mark.parametrize(("bits", "jobs"), [(256, 0), (384, 2)])
@@ -24,7 +24,7 @@ async def test_issuance_loads_only_the_key_of_the_ca(monkeypatch: pytest.MonkeyP
 
         monkeypatch.setattr(owner, name, counted)
 
-    count(keys, "load")
+    count(private_keys, "load")
     count(WorkerPool, "run")
     await issued(node)
     assert (calls["load"], calls["run"]) == (1, jobs)

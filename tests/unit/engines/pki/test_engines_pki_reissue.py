@@ -87,7 +87,7 @@ def test_the_order_of_names_and_usages_does_not_stop_the_renewal_of_a_managed_ce
         plan = x509_builder.CertificateTemplate(
             public=keys.public_of(private), serial=1, names=x509_builder.SubjectAltNames(dns=dns), purposes=purposes
         )
-        der = x509_builder.sign(plan, x509_builder.SigningCa(private=private))
+        der = x509_builder.sign(plan, x509_builder.SigningCa(), keys.load(private))
         return policy_issuance._grants(x509.load_der_x509_certificate(der))
 
     assert grants(("b", "a"), ("1.2.4", "1.2.3")) == grants(("a", "b"), ("1.2.3", "1.2.4"))

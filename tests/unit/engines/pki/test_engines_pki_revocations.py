@@ -13,6 +13,7 @@ from support.node.feature_levels import set_level
 from support.node.pki import crl, crl_number, empty_pki, import_ca, issued, pki, run_periodic_work
 
 from holdfast.core.plugin import FeatureLevel
+from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuers import hierarchy, reconciliation
 from holdfast.engines.pki.revocation import crl_encoding, ledger
@@ -251,8 +252,8 @@ async def test_ocsp_reuses_a_signature_only_for_the_same_status_and_second(monke
     node, ca = await node_and_ca()
     leaf = ca.issue()
     loads = []
-    load = records.load_private_key
-    monkeypatch.setattr(records, "load_private_key", lambda *arguments: loads.append(1) or load(*arguments))
+    load = private_keys.load
+    monkeypatch.setattr(private_keys, "load", lambda *arguments: loads.append(1) or load(*arguments))
 
     async def query(signed=leaf):
         return await query_ocsp(node, signed.certificate, ca.root.certificate)
