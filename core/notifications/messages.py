@@ -52,6 +52,12 @@ class AttentionItem(Redacted, frozen=True, kw_only=True):
     revealed_by: tuple[Operation, str]
     reason: Reason
     due: datetime | None
+    name: str = ""
+    """See `Item.name`. Like the next fields, it is stored from feature level 8."""
+    reminder_days: int | None = None
+    """The last reminder that has become due, as its number of days before `due`."""
+    remaining_reason: Reason | None = None
+    """In a message about its removal: why the object still needs attention."""
 
     @property
     def subject(self) -> Subject:
@@ -59,9 +65,18 @@ class AttentionItem(Redacted, frozen=True, kw_only=True):
         return Subject(self.kind, self.path, self.revealed_by)
 
     @property
+    def object_key(self) -> tuple[str, str, Kind]:
+        """Is equal for the items of one object."""
+        return self.base, self.path, self.kind
+
+    @property
     def digest(self) -> str:
         """Identifies the item from one survey to the next."""
-        return hashlib.sha256(msgspec.json.encode((self.base, self.path, self.kind, self.reason))).hexdigest()[:32]
+        return hashlib.sha256(msgspec.json.encode((*self.object_key, self.reason))).hexdigest()[:32]
+
+    def path_from(self, namespace: str) -> str:
+        """Return its path relative to a namespace."""
+        return (self.base + self.path).removeprefix(namespace) or "sys/leases/"
 
 
 class AnnouncedItem(Redacted, frozen=True, kw_only=True):

@@ -6,18 +6,15 @@ import base64
 import hashlib
 import hmac
 from datetime import datetime
-from urllib.parse import quote
 
 import msgspec
 
-from holdfast.core.notifications.messages import ADDED, Format, Message
+from holdfast.core.notifications.chat import to_sentence
+from holdfast.core.notifications.messages import REMINDER, Format, Message
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.plugin.helpers.times import rfc3339
 
 KEY_BYTES = 32
-
-_NAME_CHARS_MAX = 1000
-"""Slack rejects a section of over 3,000 characters."""
 
 
 def encode_secret(key: bytes) -> str:
@@ -25,12 +22,12 @@ def encode_secret(key: bytes) -> str:
     return f"whsec_{base64.b64encode(key).decode()}"
 
 
-def build_body(subscription: Subscription, message: Message) -> bytes:
+def build_body(subscription: Subscription, message: Message, cluster_name: str = "holdfast") -> bytes:
     """Return a message in the subscription's format."""
-    data = {"subscription": subscription.name, **_describe(subscription, message)}
     if subscription.message_format is Format.STANDARD:
+        data = {"cluster": cluster_name, "subscription": subscription.name, **_describe(subscription, message)}
         return msgspec.json.encode({"type": message.type, "timestamp": rfc3339(message.time), "data": data})
-    text = _to_sentence(message, data)
+    text = to_sentence(subscription, message, cluster_name)
     block = {"type": "section", "text": {"type": "plain_text", "text": text.replace("`", ""), "emoji": False}}
     return msgspec.json.encode({"text": text, "blocks": [block], "unfurl_links": False, "unfurl_media": False})
 
@@ -55,32 +52,18 @@ def build_headers(subscription: Subscription, message: Message, body: bytes, now
 def _describe(subscription: Subscription, message: Message) -> dict[str, str]:
     if (event := message.event) is not None:
         return {"path": (event.namespace + event.path).removeprefix(subscription.namespace), **event.details}
-    if (item := message.item) is not None:
-        return {
-            "path": (item.base + item.path).removeprefix(subscription.namespace) or "sys/leases/",
-            "kind": item.kind.value,
-            "reason": item.reason.value,
-            "due": "" if item.due is None else rfc3339(item.due),
-        }
-    return {} if message.gap is None else {"reason": message.gap.value}
-
-
-def _to_sentence(message: Message, data: dict[str, str]) -> str:
-    if message.event is not None:
-        return f"Holdfast: {_to_code(data['path'])} changed ({message.type})."
-    if (item := message.item) is not None:
-        state = "needs attention" if message.type == ADDED else "no longer needs attention"
-        due = "" if item.due is None else f", due {item.due:%Y-%m-%d %H:%M} UTC"
-        return f"Holdfast: {_to_code(data['path'])} {state} ({item.kind}, {item.reason}{due})."
-    name = _to_code(data["subscription"])
-    if message.gap is not None:
-        return (
-            f"Holdfast: messages of {name} may be missing ({message.gap}). Check the secrets and what needs attention."
-        )
-    return f"Holdfast: this is a test of {name}."
-
-
-def _to_code(name: str) -> str:
-    """Return a name as a code span, without the characters of any chat's mentions, links or markup."""
-    text = "".join(character if character.isalnum() else quote(character, errors="replace") for character in name)
-    return f"`{text[:_NAME_CHARS_MAX]}`"
+    if (item := message.item) is None:
+        return {} if message.gap is None else {"reason": message.gap.value}
+    data = {
+        "path": item.path_from(subscription.namespace),
+        "kind": item.kind.value,
+        "reason": item.reason.value,
+        "due": "" if item.due is None else rfc3339(item.due),
+    }
+    if item.name:
+        data["name"] = item.name
+    if item.remaining_reason is not None:
+        data["remaining_reason"] = item.remaining_reason.value
+    if message.type == REMINDER:
+        data["days"] = str(item.reminder_days)
+    return data

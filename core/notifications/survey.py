@@ -6,6 +6,9 @@ import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from msgspec.structs import replace
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.attention.fallbacks import FallbackReports, ReadFallbacks, fallback_scans
@@ -14,11 +17,12 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.notifications.filters import may_select_below, selects_attention, selects_item, selects_type
-from holdfast.core.notifications.messages import ADDED, REMOVED, AttentionItem, GapReason, Message
+from holdfast.core.notifications.messages import ADDED, REMINDER, REMOVED, AttentionItem, Format, GapReason, Message
 from holdfast.core.notifications.outbox import Outbox
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.rights import OwnerRights
-from holdfast.core.plugin.attention import AttentionContext, Kind, Reason
+from holdfast.core.plugin import FeatureLevel
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason
 from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.plugin.names import paced
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -27,6 +31,9 @@ from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
 
 ITEMS_MAX = 10_000
+
+REMINDER_DAYS = 1, 7
+"""How long before an expiry a reminder is due, shortest first."""
 
 _PAGE = 50
 """The number of items whose visibility is decided between two turns of the event loop."""
@@ -72,8 +79,10 @@ class Survey:
         reports = await self.read_fallbacks("") if followers else {}
         unchecked = _Unchecked(has_silent_node=None in reports.values())
         items = await self._find_items([one for one, _ in followers], reports, outbox, unchecked) if followers else {}
+        entitled = [one for one, is_entitled in followers if is_entitled]
         await self._announce_removed(subscriptions, items, outbox, unchecked)
-        await self._announce_added([one for one, is_entitled in followers if is_entitled], items, outbox)
+        await self._remind([one for one, _ in followers], items, outbox)
+        await self._announce_added(entitled, items, outbox)
 
     async def _find_items(
         self, subscriptions: Sequence[Subscription], reports: FallbackReports, outbox: Outbox, unchecked: _Unchecked
@@ -83,6 +92,7 @@ class Survey:
         room = ITEMS_MAX - len(outbox.announced)
         txn = self.transaction()
         txn.on_skipped = self.runtime.on_inconsistent
+        has_details = await self._stores_details()
         steps = 0
         async for scan in self._list_scans(txn, subscriptions, reports, unchecked):
             async for _, items in scan.run(txn):
@@ -91,14 +101,7 @@ class Survey:
                 for one in items:
                     if one.reason is Reason.UNCHECKED:
                         unchecked.bases.add(scan.base)
-                    item = AttentionItem(
-                        base=scan.base,
-                        path=one.subject.path,
-                        kind=one.subject.kind,
-                        revealed_by=one.subject.revealed_by,
-                        reason=one.reason,
-                        due=one.due,
-                    )
+                    item = _to_record(scan, one, has_details=has_details)
                     if (digest := item.digest) in outbox.announced:
                         found[digest] = item
                     elif room > 0 and any(selects_item(subscription, item) for subscription in subscriptions):
@@ -135,14 +138,36 @@ class Survey:
         outbox: Outbox,
         unchecked: _Unchecked,
     ) -> None:
+        """A chat reads a removal as "all is well", so it gets none while the object has another item."""
         by_id = {one.id: one for one in subscriptions if selects_type(one, REMOVED)}
+        reasons = {item.object_key: item.reason for item in items.values()}
+        has_details = await self._stores_details()
         async for digest, announced in paced(list(outbox.announced.items())):
             item = announced.item
             if digest in items or unchecked.may_hide(item):
                 continue
-            recipients = [one for one in announced.recipients if one in by_id and selects_item(by_id[one], item)]
-            outbox.add(self._to_message(REMOVED, item), recipients)
+            recipients = [by_id[one] for one in announced.recipients if one in by_id and selects_item(by_id[one], item)]
+            if (remaining := reasons.get(item.object_key)) is not None:
+                recipients = [one for one in recipients if one.message_format is Format.STANDARD]
+                item = replace(item, remaining_reason=remaining if has_details else None)
+            outbox.add(self._to_message(REMOVED, item), [one.id for one in recipients])
             outbox.set_announced(item, ())
+
+    async def _remind(
+        self, subscriptions: Sequence[Subscription], items: dict[str, AttentionItem], outbox: Outbox
+    ) -> None:
+        """Remind those who know of an expiry. The announced item records which reminder was the last."""
+        reminded = [one for one in subscriptions if selects_type(one, REMINDER)]
+        async for digest, item in paced(items.items()):
+            known = outbox.announced.get(digest)
+            if known is None or item.reminder_days is None:
+                continue
+            if (known.item.due, known.item.reminder_days) == (item.due, item.reminder_days):
+                continue
+            candidates = [one for one in reminded if one.id in known.recipients and selects_item(one, item)]
+            recipients = [one.id for one in candidates if await self.rights.select_visible(one, [item])]
+            outbox.add(self._to_message(REMINDER, item), recipients)
+            outbox.set_announced(item, _list_informed(outbox, digest))
 
     async def _announce_added(
         self, subscriptions: Sequence[Subscription], items: dict[str, AttentionItem], outbox: Outbox
@@ -161,10 +186,36 @@ class Survey:
         async for digest, recipients in paced(informed.items()):
             item = items[digest]
             outbox.add(self._to_message(ADDED, item), [one.id for one in recipients if selects_type(one, ADDED)])
+            if item.reminder_days is not None:  # it would only repeat the announcement to the others
+                unaware = [one for one in recipients if selects_type(one, REMINDER) and not selects_type(one, ADDED)]
+                outbox.add(self._to_message(REMINDER, item), [one.id for one in unaware])
             outbox.set_announced(item, [*_list_informed(outbox, digest), *(one.id for one in recipients)])
+
+    async def _stores_details(self) -> bool:
+        return await self.transaction().feature_level() >= FeatureLevel.V0_9
 
     def _to_message(self, message_type: str, item: AttentionItem) -> Message:
         return Message(id=self.runtime.random_bytes(16).hex(), type=message_type, time=self.runtime.now(), item=item)
+
+
+def _to_record(scan: Scan, item: Item, *, has_details: bool) -> AttentionItem:
+    record = AttentionItem(
+        base=scan.base,
+        path=item.subject.path,
+        kind=item.subject.kind,
+        revealed_by=item.subject.revealed_by,
+        reason=item.reason,
+        due=item.due,
+    )
+    if not has_details:
+        return record
+    return replace(record, name=item.name, reminder_days=_find_reminder(item, scan.context.now))
+
+
+def _find_reminder(item: Item, now: datetime) -> int | None:
+    if item.reason is not Reason.EXPIRING or item.due is None:
+        return None
+    return next((days for days in REMINDER_DAYS if item.due - now <= timedelta(days=days)), None)
 
 
 def _list_informed(outbox: Outbox, digest: str) -> tuple[str, ...]:

@@ -96,6 +96,8 @@ class Item:
     """When the work was due or the object expires, if that is known."""
     last_error: str = ""
     detail: str = ""
+    name: str = ""
+    """What people call an object whose path has only its ID. Whoever may learn of the object may learn this too."""
 
 
 @dataclass(frozen=True)

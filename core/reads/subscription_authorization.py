@@ -90,7 +90,7 @@ class EventGuard:
 
 def _find_list_entry(event: Event) -> str:
     """Return the path of an event's secret in the list of its folder, or "" for an event of the mount."""
-    if event.mount_version == "1":
+    if event.mount_version != "2":
         return event.path
     name = event.path.removeprefix(event.mount_path).partition("/")[2]
     return name and f"{event.mount_path}metadata/{name}"

@@ -7,14 +7,16 @@ import uuid
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import cached_property
 from itertools import islice
+from typing import NamedTuple
 
 from holdfast.cluster.raft.consensus import Transition
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.scope import MOUNT_DATA, NAMESPACE_DATA, ROOT, Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, decode_if_present, find_mount_table
 from holdfast.core.namespaces.table import TABLE_NAME, TABLE_PATH, Namespaces, stored_namespaces
-from holdfast.core.watch.events import Describer, Event, MountEvent
+from holdfast.core.watch.events import Describer, Event
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import checked
 from holdfast.storage.keyring import UnknownTerm
@@ -40,6 +42,14 @@ class Gap(Redacted, frozen=True):
         return not self.mount_path or any(map(selects, self.event_types))
 
 
+class _Place(NamedTuple):
+    """Where a mount's secrets are."""
+
+    path: str
+    version: str
+    event_types: tuple[str, ...]
+
+
 @dataclass(frozen=True, eq=False, repr=False)
 class EventSource:
     """Reads transitions with the node's keys.
@@ -48,7 +58,7 @@ class EventSource:
     transaction: begins a transaction that uses the read caches.
     """
 
-    describer: Describer
+    describers: Sequence[Describer]
     barrier: Callable[[], Barrier]
     transaction: Callable[[], Transaction]
     runtime: Runtime
@@ -56,7 +66,16 @@ class EventSource:
     @property
     def event_types(self) -> Sequence[str]:
         """The types of all events."""
-        return self.describer.event_types
+        return [event_type for describer in self.describers for event_type in describer.event_types]
+
+    @property
+    def describer(self) -> Describer:
+        """KV's."""
+        return self.describers[0]
+
+    @cached_property
+    def _folders(self) -> frozenset[str]:
+        return frozenset(folder for describer in self.describers for folder in describer.folders)
 
     async def read(self, transition: Transition) -> Sequence[Event | Gap]:
         """Return what a write means to subscribers. Raises Sealed, Inconsistent, TornRead and UnknownTerm."""
@@ -69,7 +88,7 @@ class EventSource:
             folder = next(names, "")
         if folder == MOUNT_DATA:
             mount_uuid = next(names, "")
-            if (first := next(names, "")) not in self.describer.folders:
+            if (first := next(names, "")) not in self._folders:
                 return ()
             txn = self.transaction()
             work = self._read_record(txn, transition, namespace_uuid, mount_uuid, "/".join((first, *names)))
@@ -87,7 +106,7 @@ class EventSource:
         if (folder := next(names, "")) == NAMESPACE_DATA:
             folder = next(islice(names, 1, None), "")
         if folder == MOUNT_DATA:
-            return next(islice(names, 1, None), "") in self.describer.folders
+            return next(islice(names, 1, None), "") in self._folders
         return folder == "core" and next(names, "") in (MOUNTS_NAME, TABLE_NAME)
 
     async def _read_record(
@@ -97,35 +116,33 @@ class EventSource:
         scope = await _find_scope(txn, namespace_uuid)
         table = None if scope is None else await find_mount_table(txn, scope)
         mount = None if table is None else table.by_uuid.get(mount_uuid)
-        if scope is None or table is None or mount is None or not self._has_events(mount):
+        if scope is None or table is None or mount is None:
+            return ()
+        describer = self._find_describer(mount)
+        if describer is None or record.partition("/")[0] not in describer.folders:
             return ()
         before, after = await self._decrypt(transition)
         if before == after:  # encrypted again, or sent again by a primary
             return ()
         now = self.runtime.now()
-        described = self.describer.describe(self.describer.version(mount.options), record, before, after, now)
+        version = describer.version(mount.options)
         mount_path = table.path_by_uuid[mount_uuid]
         return [
-            self._locate(event, _derive_id(transition, number), now, scope, mount_path, mount)
-            for number, event in enumerate(described)
+            Event(
+                id=_derive_id(transition, number),
+                time=now,
+                type=event.type,
+                namespace=scope.path,
+                engine=mount.type,
+                mount_path=mount_path,
+                mount_accessor=mount.accessor,
+                mount_version=version,
+                path=mount_path + event.path,
+                data_path=event.data_path and mount_path + event.data_path,
+                details=event.details,
+            )
+            for number, event in enumerate(describer.describe(version, record, before, after, now))
         ]
-
-    def _locate(
-        self, event: MountEvent, event_id: str, now: datetime, scope: Scope, mount_path: str, mount: Mount
-    ) -> Event:
-        return Event(
-            id=event_id,
-            time=now,
-            type=event.type,
-            namespace=scope.path,
-            engine=mount.type,
-            mount_path=mount_path,
-            mount_accessor=mount.accessor,
-            mount_version=self.describer.version(mount.options),
-            path=mount_path + event.path,
-            data_path=event.data_path and mount_path + event.data_path,
-            details=event.details,
-        )
 
     async def _read_table(self, txn: Transaction, transition: Transition, namespace_uuid: str) -> Sequence[Gap]:
         if transition.key == txn.physical(TABLE_PATH):
@@ -135,20 +152,20 @@ class EventSource:
             return ()
         before, after = map(self._find_places, await self._decrypt(transition))
         changed = [mount_uuid for mount_uuid, place in before.items() if after.get(mount_uuid) != place]
-        paths = {places[each][0] for each in changed for places in (before, after) if each in places}
-        return [Gap(scope.path, path, self.event_types) for path in sorted(paths)]
+        places = (table[mount_uuid] for mount_uuid in changed for table in (before, after) if mount_uuid in table)
+        return [Gap(scope.path, path, types) for path, types in sorted({(one.path, one.event_types) for one in places})]
 
-    def _find_places(self, record: bytes | None) -> dict[str, tuple[str, str]]:
-        """Return the path and the version of each mount with events in a table, by UUID."""
+    def _find_places(self, record: bytes | None) -> dict[str, _Place]:
+        """Return the place of each mount with events in a table, by UUID."""
         table = decode_if_present(record)
         return {
-            mount.uuid: (path, self.describer.version(mount.options))
+            mount.uuid: _Place(path, describer.version(mount.options), tuple(describer.event_types))
             for path, mount in ({} if table is None else table.mounts).items()
-            if self._has_events(mount)
+            if (describer := self._find_describer(mount)) is not None
         }
 
-    def _has_events(self, mount: Mount) -> bool:
-        return mount.kind is Kind.SECRET and mount.type == self.describer.engine
+    def _find_describer(self, mount: Mount) -> Describer | None:
+        return next((one for one in self.describers if mount.kind is Kind.SECRET and mount.type == one.engine), None)
 
     async def _decrypt(self, transition: Transition) -> list[bytes | None]:
         barrier = self.barrier()

@@ -67,12 +67,12 @@ class Describer(Protocol):
     folders: Sequence[str]
     """The first segments of the records whose changes can be events."""
 
-    def version(self, options: Mapping[str, str]) -> str:
-        """Return the version of a mount's API. The paths of its secrets change with it."""
+    def version(self, options: Mapping[str, str], /) -> str:
+        """Return the version of a mount's API. The paths of its secrets change with it. Empty if it has none."""
         ...
 
     def describe(
-        self, version: str, record: str, before: bytes | None, after: bytes | None, now: datetime
+        self, version: str, record: str, before: bytes | None, after: bytes | None, now: datetime, /
     ) -> Sequence[MountEvent]:
         """Return the events for one write of a record. Raises BadRecord.
 

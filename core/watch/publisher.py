@@ -7,10 +7,9 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 
 from holdfast.cluster.raft.consensus import Transition
-from holdfast.common.globs import matches_glob
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.watch.event_source import EventSource, Gap
-from holdfast.core.watch.events import Event
+from holdfast.core.watch.events import Event, matches_type
 from holdfast.core.watch.messages import Changed, Resynchronize
 from holdfast.core.watch.subscribers import Subscribers
 from holdfast.core.watch.watch import Watch
@@ -41,8 +40,8 @@ class Publisher:
 
     def check_event_type(self, ctx: HandlerContext) -> None:
         """Raise InvalidArgument if a subscription would never get an event."""
-        known = self._source.describer.event_types
-        if not any(matches_glob(event_type, ctx.fields["path"]) for event_type in known):
+        known = self._source.event_types
+        if not any(matches_type(event_type, ctx.fields["path"]) for event_type in known):
             raise InvalidArgument(f"no event has this type: use `kv*`, or one of {', '.join(known)}", field="path")
 
     def note(self, transitions: Sequence[Transition]) -> None:
@@ -96,7 +95,11 @@ class Publisher:
 
     def _report_gap(self, gap: Gap) -> None:
         candidates = self.subscribers.overlapping(gap.namespace + gap.mount_path)
-        _interrupt(watch for watch, selection in candidates.items() if selection.includes_namespace(gap.namespace))
+        _interrupt(
+            watch
+            for watch, selection in candidates.items()
+            if selection.includes_namespace(gap.namespace) and gap.concerns(selection.includes_type)
+        )
 
     async def _pace(self) -> None:
         self._steps += 1

@@ -21,7 +21,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.presentation import NO_FORM
 from holdfast.core.watch.event_filter import FILTER_BYTES_MAX, Predicate, parse_filter
-from holdfast.core.watch.events import Event
+from holdfast.core.watch.events import Event, matches_type
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.redacted import Redacted
 
@@ -52,8 +52,11 @@ class Selection(Redacted, frozen=True, kw_only=True):
 
     def includes(self, event: Event) -> bool:
         """Return whether the subscriber wants an event."""
-        is_wanted = matches_glob(event.type, self.event_type) and self.includes_namespace(event.namespace)
-        return is_wanted and self.filter(event)
+        return self.includes_type(event.type) and self.includes_namespace(event.namespace) and self.filter(event)
+
+    def includes_type(self, event_type: str) -> bool:
+        """Return whether the subscriber wants the events of a type."""
+        return matches_type(event_type, self.event_type)
 
     def includes_namespace(self, path: str) -> bool:
         """Return whether the subscriber wants the events of a namespace."""

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.watch.events import MountEvent
+from holdfast.core.watch.events import VALUE_CHANGED, MountEvent
 from holdfast.engines.kv.attribution import last_operation
 from holdfast.engines.kv.records import CONFIG, decode_secret
 from holdfast.engines.kv.secret import Secret
@@ -69,9 +69,10 @@ class SecretEvents:
             return [MountEvent(type="kv-v2/config-write", path=CONFIG, data_path=CONFIG)]
         name = record.partition("/")[2]
         if version == "1":
+            details = {VALUE_CHANGED: "true"}
             if after is None:
-                return [MountEvent(type="kv-v1/delete", path=name)]
-            return [MountEvent(type="kv-v1/write", path=name, data_path=name)]
+                return [MountEvent(type="kv-v1/delete", path=name, details=details)]
+            return [MountEvent(type="kv-v1/write", path=name, data_path=name, details=details)]
         old = decode_secret(before)
         new = decode_secret(after)
         if old is not None and new is not None and old.id not in ("", new.id):  # replaced by another secret
@@ -88,6 +89,8 @@ class _Change:
         self._after = after
         self._was_readable = _find_readable(before, now)
         self._is_readable = _find_readable(after, now)
+        self._was_served = _find_served(before, self._was_readable)
+        self._is_served = _find_served(after, self._is_readable)
         self._numbers: dict[str, str] = {}
         if after is not None:
             self._numbers = {"current_version": str(after.current), "oldest_version": str(after.oldest)}
@@ -96,7 +99,8 @@ class _Change:
         """Yield at least one event. The lists of versions come first, because a cache reads again afterwards."""
         events = [*self._describe_versions()]
         if operation := self._find_data_operation():
-            events.append(self._event(operation, "data", "" if operation == "data-delete" else "data"))
+            data_route = "" if operation == "data-delete" else "data"
+            events.append(self._event(operation, "data", data_route, self._describe_value()))
         yield from events
         if self._after is None or (self._after.deleted and not (self._before and self._before.deleted)):
             yield self._event("metadata-delete", "metadata")
@@ -125,15 +129,22 @@ class _Change:
 
     def _find_data_operation(self) -> str:
         """Return the operation that changed the value; empty if it is the same and no version was added."""
-        before = self._before
-        after = self._after
-        if after is not None and after.newest > (0 if before is None else before.newest):
-            return "data-patch" if last_operation(after) == "patch" else "data-write"
-        was_served = before.current if before is not None and before.current in self._was_readable else 0
-        is_served = after.current if after is not None and after.current in self._is_readable else 0
-        if is_served == was_served:
+        if self._after is not None and self._find_added() is not None:
+            return "data-patch" if last_operation(self._after) == "patch" else "data-write"
+        if self._is_served == self._was_served:
             return ""
-        return "data-write" if is_served else "data-delete"
+        return "data-delete" if self._is_served is None else "data-write"
+
+    def _find_added(self) -> int | None:
+        """Return the number of the newest version, if this write added it."""
+        newest = 0 if self._before is None else self._before.newest
+        return self._after.newest if self._after is not None and self._after.newest > newest else None
+
+    def _describe_value(self) -> dict[str, str]:
+        details = {VALUE_CHANGED: "false" if self._is_served == self._was_served else "true"}
+        if (added := self._find_added()) is not None:
+            details["added_version"] = str(added)
+        return details
 
     def _has_new_settings(self) -> bool:
         if self._before is None or self._after is None:
@@ -161,6 +172,11 @@ class _Change:
             data_path=data_route and f"{data_route}/{self._name}",
             details={**self._numbers, **(details or {})},
         )
+
+
+def _find_served(secret: Secret | None, readable: set[int]) -> int | None:
+    """Return the number of the version that a read returns."""
+    return secret.current if secret is not None and secret.current in readable else None
 
 
 def _find_readable(secret: Secret | None, now: datetime) -> set[int]:

@@ -6,12 +6,15 @@ Other certificates are not reported, because the mount cannot know whether they 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import msgspec
+from cryptography.x509 import NameOID
 
 from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuance.issuance_steps import read_time
 from holdfast.engines.pki.issuers import hierarchy
@@ -28,7 +31,16 @@ async def _inspect_issuer(context: AttentionContext, view: StorageView, issuer_i
             detail = "the root is in the last fifth of its lifetime: import and distribute its successor"
             items = [Item(subject, Reason.EXPIRING, _expiry(issuer), detail=detail)]
         for item in items:
-            yield item
+            yield replace(item, name=await _find_name(view, issuer_id, issuer))
+
+
+async def _find_name(view: StorageView, issuer_id: str, issuer: records.Issuer) -> str:
+    """Return the name that the list of issuers shows, or else the common name of the public certificate."""
+    entry = (await records.load_index(view)).issuers.get(issuer_id)
+    if entry is not None and entry.name:
+        return entry.name
+    common_names = parse_certificate(issuer.certificate).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return str(common_names[-1].value) if common_names else ""
 
 
 async def _needs_successor(context: AttentionContext, view: StorageView, issuer: records.Issuer) -> bool:

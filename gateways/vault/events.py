@@ -91,8 +91,9 @@ def encode_event(event: Event, node_id: str) -> bytes:
         "mount_accessor": event.mount_accessor,
         "mount_path": event.mount_path,
         "plugin": event.engine,
-        "version": event.mount_version,
     }
+    if event.mount_version:
+        plugin["version"] = event.mount_version
     data = {"event": {"id": event.id, "metadata": metadata}, "event_type": event.type, "plugin_info": plugin}
     message = {
         "id": event.id,

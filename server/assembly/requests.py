@@ -18,13 +18,13 @@ from holdfast.core.request import Request, Response
 from holdfast.core.watch import Watches
 from holdfast.core.watch.event_source import EventSource
 from holdfast.core.watch.publisher import Publisher
-from holdfast.engines.kv.stream_events import SecretEvents
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.common.limits import WATCHES_MAX
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.server.assembly.audit import AuditParts
 from holdfast.server.assembly.base import BaseParts
 from holdfast.server.assembly.consensus import ConsensusParts
+from holdfast.server.assembly.events import DESCRIBERS, EVENT_TYPES
 from holdfast.server.assembly.host import Host
 from holdfast.server.assembly.keys import KeyParts
 from holdfast.server.assembly.later import Later
@@ -77,7 +77,7 @@ def build_requests(
     guards = _build_guards(base, consensus, audit, keys, leader, limiter)
     devices = audit.auditing.devices
     notifications = NotificationsEngine(
-        SecretEvents.event_types,
+        EVENT_TYPES,
         lambda txn: later.requests.notifier.prepare_subscription(txn),
         guards.check_side_effects,
         lambda: later.requests.notifier.rights,
@@ -92,7 +92,7 @@ def build_requests(
     ]
     core = _build_core(base, consensus, audit, leader, guards, mounts)
     consensus.clock_sync.share_ttls(core.ttls_s, core.set_ttls)
-    source = EventSource(SecretEvents(), consensus.barrier, core.transaction, runtime)
+    source = EventSource(DESCRIBERS, consensus.barrier, core.transaction, runtime)
     watches = _build_watches(base, consensus, core, source)
     notifier = build_notifier(base, consensus, leader, core, source)
     clear_caches_after_restores(consensus.raft, core)
@@ -177,6 +177,7 @@ def _build_core(
             destinations=leader.destinations.read,
             fallbacks=leader.destinations.read_fallbacks,
             check_members=consensus.requirements.diagnose,
+            hsm=base.hsm,
             system=mounts,
         ),
         guards=guards,

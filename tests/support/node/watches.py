@@ -10,8 +10,8 @@ from holdfast.core.core import Core
 from holdfast.core.watch import Watches
 from holdfast.core.watch.event_source import EventSource
 from holdfast.core.watch.publisher import Publisher
-from holdfast.engines.kv.stream_events import SecretEvents
 from holdfast.engines.kv.watch_events import WatchedSecrets
+from holdfast.server.assembly.events import DESCRIBERS
 from holdfast.storage.barrier import Barrier
 
 
@@ -19,7 +19,7 @@ def new_watches(
     consensus: Any, core: Core, *, barrier: Callable[[], Barrier], runtime: Runtime, raft: Any = None, **settings: Any
 ) -> Watches:
     """Connect watches as a node does. raft: reports the committed writes, if `consensus` is a wrapper."""
-    publisher = Publisher(EventSource(SecretEvents(), barrier, core.transaction, runtime))
+    publisher = Publisher(EventSource(DESCRIBERS, barrier, core.transaction, runtime))
     (raft or consensus).on_transitions = publisher.note
     settings.setdefault("access", core.access)
     return Watches(

@@ -232,7 +232,8 @@ async def test_filter_selects_events() -> None:
 @pytest.mark.parametrize(
     ("event_type", "data", "reason"),
     [
-        ("database/*", {}, "no event has this type"),
+        ("transit/*", {}, "no event has this type"),
+        ("*rotate", {}, "no event has this type"),
         ("kv*", {"json": False}, "json=true"),
         ("kv*", {"filter": "data_path matches a.*"}, "the operators are"),
         ("kv*", {"filter": "colour == red"}, "one of the fields"),
