@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from holdfast.cluster.hsm.processes import Hsm
 from holdfast.core.access.engine import AccessAnalysisEngine
 from holdfast.core.access.evaluator import Services
 from holdfast.core.attention.engine import AttentionEngine
@@ -24,6 +25,8 @@ from holdfast.core.leases.engine import lease_mounts
 from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.leases.unmounting import SecondariesNeed, Unmounter
 from holdfast.core.logins.engine import lockout_mounts
+from holdfast.core.managed_keys.engine import ManagedKeysEngine
+from holdfast.core.managed_keys.grants import Grants
 from holdfast.core.mounts.diagnostics import CheckMembers, Diagnostics
 from holdfast.core.mounts.introspection import Introspection
 from holdfast.core.mounts.router import Router, SystemMount
@@ -81,6 +84,7 @@ class Plugins:
     fallbacks: ReadFallbacks = read_own_fallbacks
     """Returns the fallbacks that the plugins on all nodes are using."""
     check_members: CheckMembers | None = None
+    hsm: Hsm | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -151,8 +155,10 @@ def build_router(
 
         unmounter = Unmounter(engines, plugins.methods, guards.check_side_effects, guards.secondaries_need, guards.role)
         analysis = Services(policies, batch, search, router.find, router.mounted)
+        grants = Grants(policies)
         return [
-            *system_mounts(engines, plugins.methods, batch, unmounter, list_api_addresses),
+            *system_mounts(engines, plugins.methods, batch, unmounter, list_api_addresses, grants),
+            ManagedKeysEngine(plugins.hsm, grants, guards.check_side_effects).mount(),
             *password_mounts(),
             *policy_import_mounts(),
             *policy_mounts(policies, batch, router.find, transaction),

@@ -16,7 +16,7 @@ from pkcs11.util.ec import decode_ec_private_key, encode_ec_public_key, encode_n
 from pkcs11.util.rsa import decode_rsa_private_key, encode_rsa_public_key
 
 from holdfast.cluster.hsm.mechanisms import CURVES, NON_EXTRACTABLE, sign_digest
-from holdfast.cluster.hsm.messages import HsmRequest, HsmResponse
+from holdfast.cluster.hsm.messages import OWN_LABEL_PREFIX, HsmRequest, HsmResponse
 
 _TAG_BITS = 128
 _SESSION_OBJECT = {Attribute.TOKEN: False}
@@ -88,7 +88,7 @@ def run_operation(session: Any, order: HsmRequest) -> HsmResponse:
                 return _find(session, order)
             case "use":
                 return HsmResponse(data=_use(session, order))
-            case "open_managed" | "sign_managed":
+            case "open_managed" | "sign_managed" | "find_managed":
                 from holdfast.cluster.hsm.managed_keys import run_managed_operation  # only it needs `cryptography`
 
                 return run_managed_operation(session, order)
@@ -171,6 +171,8 @@ def _export_public_key(public: Any, encode: Callable[[Any], bytes]) -> bytes:
 
 def _destroy(session: Any, order: HsmRequest) -> None:
     """Destroy all objects with this label and, if given, this id. It is not an error if there are none."""
+    if not order.label.startswith(OWN_LABEL_PREFIX):  # it may be a managed key, whatever a stored record says
+        return
     wanted: Mapping[Any, Any] = {Attribute.LABEL: order.label, **({Attribute.ID: order.id} if order.id else {})}
     for token_object in list(session.get_objects(wanted)):
         token_object.destroy()

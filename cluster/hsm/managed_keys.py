@@ -34,12 +34,15 @@ _UNREADABLE = (pkcs11.AttributeTypeInvalid, pkcs11.AttributeSensitive, ValueErro
 
 def run_managed_operation(session: Any, order: HsmRequest) -> HsmResponse:
     """Execute a request for a managed key. Raises the library's errors."""
-    keys = _select(session, order)
+    if order.operation == "find_managed":
+        flags = bytes(_can_sign(session, *key) for key in msgspec.msgpack.decode(order.value))
+        return HsmResponse(data=flags, problem="" if all(flags) else "key")
+    keys = _select(session, order.label, order.id)
     if order.operation == "sign_managed":
-        return _sign(keys, order)
+        return _sign(keys, _load(order.public), order.algorithm, order.value)
     if not keys and order.type:
         _generate(session, order)
-        keys = _select(session, order)
+        keys = _select(session, order.label, order.id)
     if not keys:
         return HsmResponse(problem="key")
     if len(keys) > 1:
@@ -48,9 +51,9 @@ def run_managed_operation(session: Any, order: HsmRequest) -> HsmResponse:
     return _describe(session, keys[0])
 
 
-def _select(session: Any, order: HsmRequest) -> list[Any]:
-    """Return the private keys with the request's label and ID, except for those of transit and managed certificates."""
-    wanted = {Attribute.CLASS: ObjectClass.PRIVATE_KEY, Attribute.LABEL: order.label, Attribute.ID: order.id}
+def _select(session: Any, label: str, object_id: bytes) -> list[Any]:
+    """Return the private keys with this label and ID, except for those of transit and managed certificates."""
+    wanted = {Attribute.CLASS: ObjectClass.PRIVATE_KEY, Attribute.LABEL: label, Attribute.ID: object_id}
     keys = list(session.get_objects({attribute: value for attribute, value in wanted.items() if value}))
     return [key for key in keys if not key[Attribute.LABEL].startswith(OWN_LABEL_PREFIX)]
 
@@ -107,14 +110,20 @@ def _read_public_key(holder: Any) -> PublicKey | None:
         return None
 
 
-def _sign(keys: list[Any], order: HsmRequest) -> HsmResponse:
+def _can_sign(session: Any, label: str, object_id: bytes, der: bytes) -> bool:
+    public = _load(der)
+    algorithm = "RS256" if isinstance(public, rsa.RSAPublicKey) else "ES256"
+    digest = os.urandom(hashes.SHA256.digest_size)
+    return not _sign(_select(session, label, object_id), public, algorithm, digest).problem
+
+
+def _sign(keys: list[Any], public: PublicKey, algorithm: str, digest: bytes) -> HsmResponse:
     """Respond with a signature that the registered public key verifies. No other signature leaves this process."""
-    public = _load(order.public)
     key_type = KeyType.RSA if isinstance(public, rsa.RSAPublicKey) else KeyType.EC
     for key in keys:
         if key[Attribute.KEY_TYPE] == key_type and key[Attribute.SIGN]:
-            signature = sign_digest(key, order.algorithm, order.value)
-            if _verifies(public, order.algorithm, order.value, signature):
+            signature = sign_digest(key, algorithm, digest)
+            if _verifies(public, algorithm, digest, signature):
                 return HsmResponse(data=signature)
     return HsmResponse(problem="replaced" if keys else "key")
 

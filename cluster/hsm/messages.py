@@ -39,11 +39,11 @@ class HsmRequest(msgspec.Struct, frozen=True, kw_only=True):
     type: the key type, as the transit engine names it. "open_managed" generates a missing key only if it is set.
     public: the public key with which "sign_managed" verifies its signature, in DER.
     does, algorithm: the cryptographic operation, and its algorithm as named in JSON Web Algorithms.
-    value: the input data, the key to import, or the labels and ids to find in msgpack.
+    value: the input data, the key to import, or the keys to find in msgpack.
     seconds: the timeout.
     """
 
-    operation: Literal["generate", "import", "use", "destroy", "find", "open_managed", "sign_managed"]
+    operation: Literal["generate", "import", "use", "destroy", "find", "open_managed", "sign_managed", "find_managed"]
     label: str
     id: bytes = b""
     type: str = ""

@@ -148,6 +148,11 @@ class Hsm:
         self._signing.clear()
         return found
 
+    async def holds_managed_keys(self, keys: Sequence[tuple[str, bytes, bytes]]) -> list[bool]:
+        """Return whether the token signs with each key, given its label, its ID and its public key."""
+        order = HsmRequest(operation="find_managed", label="", value=msgspec.msgpack.encode(keys))
+        return list(map(bool, await self._run(order, USE_S)))
+
     async def sign_with_managed_key(
         self, label: str, object_id: bytes, public: bytes, algorithm: str, digest: bytes, *, anonymous: bool = False
     ) -> bytes:
@@ -230,7 +235,7 @@ class Hsm:
                     "the HSM does not hold the managed key: check that every node uses the same token, or restore the"
                     " token from its own backup"
                 )
-            case "key" if order.operation != "find":
+            case "key" if order.operation not in ("find", "find_managed"):
                 raise FailedPrecondition(
                     "the HSM does not hold this version of the key: check that every node uses the same"
                     " token, or restore the token from its own backup"

@@ -18,6 +18,7 @@ import holdfast
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.core.binary.host.catalog import canonical_version, is_version
 from holdfast.core.leases.unmounting import Unmounter
+from holdfast.core.managed_keys.grants import Grants
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
@@ -180,6 +181,7 @@ class MountsEngine:
     """Serves the mount paths of `sys/`. engines, methods: the available plug-ins, by type.
 
     unmounter: None outside a node, where there are no leases.
+    grants: None outside a node, where no managed key is granted.
     """
 
     type = "system"
@@ -191,7 +193,9 @@ class MountsEngine:
         engines: Mapping[str, Engine],
         methods: Mapping[str, Engine] | None = None,
         unmounter: Unmounter | None = None,
+        grants: Grants | None = None,
     ) -> None:
+        self._grants = grants
         self._disable = partial(_disable, unmounter)
         self._plugins: Mapping[Kind, Mapping[str, Engine]] = {Kind.SECRET: engines, Kind.AUTH: methods or {}}
         self._hooks = {kind: hooks_by_type(plugins) for kind, plugins in self._plugins.items()}
@@ -305,6 +309,10 @@ class MountsEngine:
         else:
             mount = self._enable(ctx, table, path, await self._find_binary(ctx, view, _kind(path), ctx.data["type"]))
         await self._check_lockout(view, mount)
+        managed_keys = (ctx.data if settings else ctx.data["config"] or {}).get("allowed_managed_keys")
+        not_granted: tuple[str, ...] = ()
+        if managed_keys is not None and self._grants is not None:
+            mount, not_granted = await self._grants.apply(ctx, view, mount, managed_keys)
         if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
             (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
         record = await _encode_table(ctx.scope, view, {**table.mounts, path: mount})
@@ -315,7 +323,7 @@ class MountsEngine:
         if settings and isinstance(view, View) and _enables_versioning(table.mounts[path], mount):
             warnings = tuple(await copy_rules_for_versioning(ctx, transaction_of(view), path, mount))
         version = ctx.data["plugin_version"] if settings else _plugin_version(ctx)
-        return Response(follow_up=follow_up, warnings=(*warnings, *_warn_of_pin(version, mount)))
+        return Response(follow_up=follow_up, warnings=(*warnings, *not_granted, *_warn_of_pin(version, mount)))
 
     async def _find_binary(self, ctx: HandlerContext, view: StorageView, kind: Kind, name: str) -> BinaryPlugin | None:
         """Return the catalog's plugin for a mount, or None. A built-in type has priority unless a version is given."""

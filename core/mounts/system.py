@@ -10,6 +10,7 @@ from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
 from holdfast.core.identity.counters import ENTITY_COUNTER
 from holdfast.core.leases.unmounting import Unmounter
+from holdfast.core.managed_keys.grants import Grants
 from holdfast.core.mounts.engine import MountsEngine
 from holdfast.core.mounts.reload import reload_mount
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -43,9 +44,10 @@ def system_mounts(
     batch: BatchTokens,
     unmounter: Unmounter | None = None,
     api_addresses: Callable[[], Sequence[str]] = tuple,
+    grants: Grants | None = None,
 ) -> Sequence[SystemMount]:
     """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
-    mounts = MountsEngine(engines, methods, unmounter)
+    mounts = MountsEngine(engines, methods, unmounter, grants)
     return [
         SystemMount("sys/", mounts, Scope.shared),
         SystemMount("sys/import/mount/", Paths("import-mount", "Imports mounts.", mounts.import_paths()), Scope.shared),

@@ -113,7 +113,13 @@ CONFIG: Mapping[str, Field] = {
         default=None,
         if_empty=IfEmpty.NOTHING,
     ),
-    "allowed_managed_keys": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None, if_empty=IfEmpty.NOTHING),
+    "allowed_managed_keys": Texts(
+        "Names of the managed keys with which the mount may sign. Adding one grants it only if the caller has sudo on"
+        " sys/managed-keys/pkcs11/<name> in the root namespace.",
+        count_max=KEYS_MAX,
+        default=None,
+        if_empty=IfEmpty.NOTHING,
+    ),
     "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None, if_empty=IfEmpty.NOTHING),
     "force_no_cache": Boolean(f"{NO_EFFECT} Cached reads are never stale.", default=None),
     "identity_token_key": Text(NO_EFFECT, default=None),
@@ -129,7 +135,7 @@ WITHOUT_EFFECT = (
     "identity_token_key",
     "trim_request_trailing_slashes",
 )
-"""The settings that are only stored, so that it is safe to ignore one that is sent in the wrong place."""
+"""The settings that restrict nothing, so that it is safe to ignore one that is sent in the wrong place."""
 
 _LISTS = [name for name, field in CONFIG.items() if isinstance(field, Texts)]
 

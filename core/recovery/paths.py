@@ -154,6 +154,10 @@ async def _find_policy(path: str, _load: Load) -> Owner:
     return Owner(kind="policy", record=path, path=path)
 
 
+async def _find_managed_key(path: str, _load: Load) -> Owner:
+    return Owner(kind="key", record=path, path=path)
+
+
 async def _find_subscription(path: str, load: Load) -> Owner | None:
     """The subscriptions of all namespaces are in one folder."""
     if not path.startswith("subscriptions/"):
@@ -172,6 +176,7 @@ _CORE_AREAS = {
     "identity": ("identity/", IDENTITY),
     "policy": ("sys/policies/acl/", Layout(find=_find_policy)),
     "password-policy": ("sys/policies/password/", Layout(find=_find_policy)),
+    "managed-keys": ("sys/managed-keys/pkcs11/", Layout(find=_find_managed_key)),
     "token": ("auth/token/", Layout(ObjectKind("role", "role/", "roles/"))),
     "notifications": (
         "",

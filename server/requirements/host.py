@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import Any
 
 import msgspec
 
@@ -14,7 +15,7 @@ from holdfast.common.path_threads import run_for_path
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.process import Settings, find_problem
 from holdfast.core.plugin.internal.catalog import Plugin
-from holdfast.core.plugin.internal.needs import HsmKey, Library, Need, PluginFile, PythonPlugin
+from holdfast.core.plugin.internal.needs import HsmKey, Library, ManagedHsmKey, Need, PluginFile, PythonPlugin
 from holdfast.proto.errors import HoldfastError
 
 
@@ -28,6 +29,9 @@ class Unmet(msgspec.Struct, frozen=True):
 _NO_HSM = Unmet("the key is in an HSM, but the node has none", "add `hsm` to its node.yaml")
 _NO_KEY = Unmet(
     "the node's HSM does not hold every version of the key", "use the token that has the key, or replicate it there"
+)
+_NO_MANAGED_KEY = Unmet(
+    "the node's HSM does not hold the registered key, so nothing can be signed with it", _NO_KEY.remedy
 )
 
 
@@ -51,8 +55,17 @@ class Host:
 
     async def check(self, needs: Sequence[Need]) -> list[Unmet | None]:
         """Return a result for each need, in order."""
-        keys = await self._check_keys([need for need in needs if isinstance(need, HsmKey)])
-        return [keys.get(need) if isinstance(need, HsmKey) else await self._check_code(need) for need in needs]
+        own, managed = await asyncio.gather(  # so that a hanging HSM costs only one timeout
+            self._check_keys([need for need in needs if isinstance(need, HsmKey)], Hsm.holds, _NO_KEY),
+            self._check_keys(
+                [need for need in needs if isinstance(need, ManagedHsmKey)], Hsm.holds_managed_keys, _NO_MANAGED_KEY
+            ),
+        )
+        keys = own | managed
+        return [
+            keys.get(need) if isinstance(need, HsmKey | ManagedHsmKey) else await self._check_code(need)
+            for need in needs
+        ]
 
     async def _check_code(self, need: Library | PythonPlugin | PluginFile) -> Unmet | None:
         match need:
@@ -68,11 +81,13 @@ class Host:
         directory = self._settings and self._settings.directory
         return await run_for_path(("plugin check", directory), partial(find_problem, self._settings, entry))
 
-    async def _check_keys(self, keys: Sequence[HsmKey]) -> dict[HsmKey, Unmet]:
+    async def _check_keys(
+        self, keys: Sequence[Need], holds: Callable[[Hsm, Any], Awaitable[list[bool]]], missing: Unmet
+    ) -> dict[Need, Unmet]:
         if self._hsm is None or not keys:
             return dict.fromkeys(keys, _NO_HSM)
         try:
-            held = await self._hsm.holds([(key.label, key.object_id) for key in keys])
+            held = await holds(self._hsm, [msgspec.structs.astuple(key) for key in keys])
         except HoldfastError as error:
             return dict.fromkeys(keys, Unmet(error.message, "repair the node's access to its HSM"))
-        return {key: _NO_KEY for key, is_held in zip(keys, held, strict=True) if not is_held}
+        return {key: missing for key, is_held in zip(keys, held, strict=True) if not is_held}

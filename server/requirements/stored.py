@@ -8,13 +8,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from holdfast.core.binary.host import catalog
+from holdfast.core.managed_keys.grants import PATH as MANAGED_KEYS
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin.helpers.crypto.managed_keys import read_registrations
 from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.core.plugin.internal.inventory import NO_INVENTORY, StoredObjects
-from holdfast.core.plugin.internal.needs import Need, PluginFile, PythonPlugin
+from holdfast.core.plugin.internal.needs import ManagedHsmKey, Need, PluginFile, PythonPlugin
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import scan_tree
@@ -35,7 +37,7 @@ class Requirement:
     """The type of its mount."""
     need: Need
     is_used: bool = True
-    """False for a registered engine or auth method that none of the selected mounts uses."""
+    """False for a registered engine, auth method or managed key that none of the selected mounts uses."""
 
 
 class StoredRequirements:
@@ -53,12 +55,16 @@ class StoredRequirements:
         for scope in map(namespaces.scope, (*namespaces.by_path, "")):  # the catalog is judged after all mounts
             if scope is None or not selects(scope, ""):
                 continue
-            for path, mount in await _read_mounts(txn, scope):
+            mounts = await _read_mounts(txn, scope)
+            for path, mount in mounts:
                 mounted.add((mount.kind.value, mount.type_name))
                 if mount.plugin is None and selects(scope, path):
                     async for name, need in self._read_mount(txn, scope, mount):
                         requirements.append(Requirement(scope.path + path + name, mount.type, need))
                 await asyncio.sleep(0)
+            if selects(scope, MANAGED_KEYS):
+                async with isolated(txn):
+                    requirements += await _read_managed_keys(txn, scope, [mount for _, mount in mounts])
             if scope.is_root and selects(scope, _CATALOG):
                 async with isolated(txn):
                     requirements += await _read_catalog(txn, mounted)
@@ -99,6 +105,18 @@ async def _read_objects(txn: Transaction, prefix: str, objects: StoredObjects) -
         txn.discard_reads(mark)  # the transaction would retain every record
         for need in () if record is None else objects.needs(record):
             yield objects.path + name, need
+
+
+async def _read_managed_keys(txn: Transaction, scope: Scope, mounts: Sequence[Mount]) -> list[Requirement]:
+    return [
+        Requirement(
+            scope.path + MANAGED_KEYS + name,
+            "managed-keys",
+            ManagedHsmKey(key.label, key.object_id, key.public),
+            is_used=any(key.is_granted(name, mount) for mount in mounts),
+        )
+        for name, key in (await read_registrations(txn, scope)).items()
+    ]
 
 
 async def _read_catalog(txn: Transaction, mounted: set[tuple[str, str]]) -> list[Requirement]:

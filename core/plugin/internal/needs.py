@@ -21,6 +21,14 @@ class HsmKey(msgspec.Struct, frozen=True, tag="hsm_key"):
     object_id: bytes
 
 
+class ManagedHsmKey(msgspec.Struct, frozen=True, tag="managed_hsm_key"):
+    """A managed key in the node's HSM."""
+
+    label: str
+    object_id: bytes
+    public: bytes
+
+
 class PythonPlugin(msgspec.Struct, frozen=True, tag="python_plugin"):
     """A plugin that the node loads from its configuration."""
 
@@ -35,7 +43,7 @@ class PluginFile(msgspec.Struct, frozen=True, tag="plugin_file"):
     """Without the values of its arguments and variables."""
 
 
-Need = Library | HsmKey | PythonPlugin | PluginFile
+Need = Library | HsmKey | ManagedHsmKey | PythonPlugin | PluginFile
 
 BOTOCORE = Library("botocore", "aws")
 LDAP3 = Library("ldap3", "ldap")

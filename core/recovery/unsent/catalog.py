@@ -478,6 +478,7 @@ _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),
     removals.REMOVALS_NAME: ("identity", "sys/person-removal/{first}"),
     "password-policy": ("policy", "sys/policies/password/{path}"),
+    "managed-keys": ("system", "sys/managed-keys/pkcs11/{path}"),
     "access-keys": ("system", "auth/token/access-key/"),
     "namespace": ("system", "sys/namespaces/{first}"),
     "cubbyhole": ("system", "cubbyhole/{first}"),

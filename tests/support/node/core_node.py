@@ -15,6 +15,7 @@ from support.pytest_plugins import modes
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod
+from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
@@ -99,6 +100,7 @@ class CoreNode:
         on_acme_order: Callable[..., None] = lambda *_: None,
         binary: Backends | None = None,
         measurements: Measurements | None = None,
+        hsm: Hsm | None = None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
@@ -135,6 +137,7 @@ class CoreNode:
                 system=system,
                 binary=binary,
                 audit_search=audit_search,
+                hsm=hsm,
             ),
             guards=Guards(
                 lease_quotas=self.lease_quotas,

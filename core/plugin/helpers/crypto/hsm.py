@@ -15,6 +15,7 @@ from typing import Any, Protocol
 import structlog
 from cryptography.hazmat.primitives import serialization
 
+from holdfast.cluster.hsm.messages import OWN_LABEL_PREFIX
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.names import scan
@@ -115,7 +116,7 @@ def require_hsm(hsm: Hsm) -> None:
 
 def label_of(key_id: str) -> str:
     """Return the HSM label of all objects of a key. A recovered key's ID may add a suffix to the original's."""
-    return f"holdfast-{key_id.partition('.')[0]}"
+    return f"{OWN_LABEL_PREFIX}{key_id.partition('.')[0]}"
 
 
 def mark_for_destruction(view: StorageView, leftover: str, after: int = 0) -> None:

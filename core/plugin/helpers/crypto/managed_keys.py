@@ -23,7 +23,9 @@ FOLDER = "managed-keys"
 
 NAME_PATTERN = "[a-z0-9_][a-z0-9_.-]{0,127}"
 
-_HOW_TO_GRANT = "an operator must register it at sys/managed-keys/pkcs11 and add it to the mount's allowed_managed_keys"
+_HOW_TO_GRANT = (
+    "an operator must register it at sys/managed-keys/pkcs11, and then write it to the mount's allowed_managed_keys"
+)
 
 
 class ManagedKey(msgspec.Struct, frozen=True, kw_only=True):

@@ -293,6 +293,7 @@ _SETTINGS = [
     read("sys/replication/recipients/secret"),
     read("sys/events/subscribe/kv*").optional(),
     read("sys/notifications/config"),
+    listing("sys/managed-keys/pkcs11").optional(),
 ]
 
 _JOINING = [

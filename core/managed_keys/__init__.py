@@ -1,0 +1,1 @@
+"""Managed keys: HSM keys that an operator registers, and grants to mounts."""
