@@ -101,6 +101,33 @@ class Cache:
                 del self._responses[path]
 
 
+async def read_served(node: EventNode, name: str) -> tuple[str, str] | None:
+    """Return what identifies the version that a read returns."""
+    with suppress(*REJECTIONS):
+        response = await node.ask("read", f"secret/data/{name}", {"details": True})
+        if (value := response.get("data") or response.get("text")) is not None:
+            return response["metadata"]["version_id"], repr(value)
+    return None
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_value_changed_is_true_exactly_when_a_read_returns_another_version(seed: int) -> None:
+    rng = random.Random(seed)
+    newest = dict.fromkeys(NAMES, 0)
+    async with event_node() as node, node.subscribe() as watch:
+        for step in range(STEPS):
+            operation, path, data = draw_change(rng, step, newest)
+            if "resource-policy" in path:  # it changes who may read, and not the value
+                continue
+            before = {name: await read_served(node, name) for name in NAMES}
+            with suppress(*REJECTIONS):
+                await node.ask(operation, path, await with_version_ids(node, path[-1], data))
+            events = await node.events(watch)
+            newest |= {event.path[-1]: int(event.details.get("current_version", 0)) for event in events}
+            announced = {event.path[-1] for event in events if event.details.get("value_changed") == "true"}
+            assert announced == {name for name in NAMES if await read_served(node, name) != before[name]}, path
+
+
 async def run_history(seed: int) -> tuple[set[str], int]:
     """Return the routes that made a change, and the number of cache hits."""
     rng = random.Random(seed)

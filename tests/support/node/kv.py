@@ -87,7 +87,7 @@ class KvNode(CoreNode):
         self.snapshots = SavedSnapshots()
         self.audit = RecordingAuditDevice()
         super().__init__(
-            engines=[TransitEngine()],
+            engines=[TransitEngine(), *options.pop("engines", ())],
             audit=AuditBroker([self.audit]),
             system=kv_mounts(self.snapshots, check_replication),
             **options,

@@ -14,6 +14,7 @@ from holdfast.core.reads.subscription_authorization import EventGuard
 from holdfast.core.watch import Watch, publisher
 from holdfast.core.watch.subscription import PATTERNS_MAX
 from holdfast.core.watch.watch import WAITING_MAX
+from holdfast.engines.pki import PkiEngine
 from holdfast.gateways.common.accounts import CallAccount, new_budget
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import (
@@ -318,6 +319,22 @@ async def test_change_of_a_whole_mount_interrupts_its_subscribers(
             except Interrupted:
                 interrupted.append(mount)
     assert interrupted == affected.split()
+
+
+async def test_other_engines_concern_only_the_streams_that_name_them() -> None:
+    async with (
+        event_node(engines=[PkiEngine()]) as node,
+        node.subscribe("*") as all_types,
+        node.subscribe("pki*") as pki,
+    ):
+        await node.write("sys/mounts/pki", {"type": "pki"})
+        await node.write("pki/managed/certificates/web", {"issuer": "self", "subject": "CN=web", "key_type": "ec"})
+        event = await next_event(pki)
+        assert (event.type, event.data_path) == ("pki/renew", "pki/managed/certificates/web")
+        await node.ask("delete", "sys/mounts/pki")
+        with pytest.raises(Interrupted):
+            await next_event(pki)
+        assert await node.events(all_types) == []
 
 
 async def test_new_rule_interrupts_the_stream_because_its_earlier_events_were_not_queued() -> None:
