@@ -21,13 +21,23 @@ class Notifications:
     def __init__(self, client: Client) -> None:
         self._logical = client.logical
 
-    def allow(self, hosts: Sequence[str], networks: Sequence[str] = ()) -> dict[str, Any]:
-        """Replace the allowed destinations of all namespaces, and return them."""
+    def allow(
+        self, hosts: Sequence[str], networks: Sequence[str] = (), *, proxied_hosts: Sequence[str] = ()
+    ) -> dict[str, Any]:
+        """Replace the allowed destinations of all namespaces, and return them.
+
+        proxied_hosts: further allowed hosts, without patterns, that are reached through the nodes' outbound proxy.
+        """
         data = {"allowed_hosts": hosts, "allowed_networks": networks}
-        return dict(self._logical.write(_CONFIG, data).data or {})
+        if proxied_hosts:
+            data |= {"allowed_hosts": [*hosts, *proxied_hosts], "proxied_hosts": proxied_hosts}
+        stored = dict(self._logical.write(_CONFIG, data).data or {})
+        if stored.get("proxied_hosts") and not proxied_hosts:  # a node of 0.8.0 does not know the parameter
+            return dict(self._logical.write(_CONFIG, {"proxied_hosts": []}).data or {})
+        return stored
 
     def read_destinations(self) -> dict[str, Any]:
-        """Return `allowed_hosts` and `allowed_networks`."""
+        """Return `allowed_hosts`, `allowed_networks` and `proxied_hosts`."""
         return dict(self._logical.read(_CONFIG).data or {})
 
     def write(
@@ -36,6 +46,7 @@ class Notifications:
         *,
         url: str | None = None,
         ca_cert: str | None = None,
+        authorization: str | None = None,
         message_format: str | None = None,
         types: Sequence[str] | None = None,
         paths: Sequence[str] | None = None,
@@ -45,6 +56,7 @@ class Notifications:
         given = {
             "url": url,
             "ca_cert": ca_cert,
+            "authorization": authorization,
             "format": message_format,
             "types": types,
             "paths": paths,
@@ -55,7 +67,7 @@ class Notifications:
         return secret
 
     def read(self, name: str) -> dict[str, Any]:
-        """Return a subscription's settings and state, without its URL and its signing secret."""
+        """Return a subscription's settings and state, without its URL, its Authorization header and its secret."""
         return dict(self._logical.read(_path_of(name)).data or {})
 
     def list(self) -> Mapping[str, Mapping[str, Any]]:
@@ -75,6 +87,10 @@ class Notifications:
         """Return a new signing secret. overlap: how long the previous one also signs, such as "1h"; a day if None."""
         data = {} if overlap is None else {"overlap": overlap}
         return str((self._logical.write(f"{_path_of(name)}/rotate", data).data or {})["signing_secret"])
+
+    def skip(self, name: str) -> None:
+        """Replace the first waiting message, which keeps failing, with a gap."""
+        self._logical.write(f"{_path_of(name)}/skip")
 
     def test(self, name: str) -> dict[str, Any]:
         """Send a test message, and return `delivered` and `error`."""

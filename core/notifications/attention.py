@@ -20,6 +20,7 @@ _PROGRESS = PROGRESS.removeprefix(f"{PREFIX}/")
 _RESTORED = (
     "it was paused by a restore into a new cluster: once the old cluster has stopped, write it with paused=false"
 )
+_GONE = "it was paused because the receiver responded with status 410: write a new URL, or delete the subscription"
 
 
 async def _inspect(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
@@ -28,10 +29,14 @@ async def _inspect(context: AttentionContext, view: StorageView, name: str) -> A
     subject = Subject.listed(Kind.SUBSCRIPTION, subscription.api_path)
     if subscription.is_restored:
         yield Item(subject, Reason.NOT_DELIVERED, detail=_RESTORED)
+    elif subscription.is_gone:
+        yield Item(subject, Reason.NOT_DELIVERED, detail=_GONE)
     elif not subscription.is_paused:
         progress = await records.find(view, f"{_PROGRESS}/{subscription.id}", Progress) or Progress()
         if progress.failing_since is not None and progress.failing_since <= context.now - FAILING_MIN:
             yield Item(subject, Reason.NOT_DELIVERED, progress.failing_since, progress.error)
+        elif progress.warnings:
+            yield Item(subject, Reason.NOT_DELIVERED, detail="; ".join(progress.warnings))
 
 
 CHECK = RecordCheck(_FOLDER, _inspect)

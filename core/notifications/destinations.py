@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import socket
 from urllib.parse import urlsplit
 
 from holdfast.core.notifications.records import Destinations
@@ -30,6 +31,50 @@ def parse_hosts(entries: tuple[str, ...]) -> tuple[str, ...]:
             field="allowed_hosts",
         )
     return hosts
+
+
+def parse_proxied_hosts(destinations: Destinations, entries: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the entries of `proxied_hosts` in lowercase. Raises InvalidArgument."""
+    hosts = tuple(entry.lower() for entry in entries)
+    if any(host.startswith("*") or _split(host) is None for host in hosts):
+        raise InvalidArgument(
+            "each of proxied_hosts must be one host, with an optional :PORT. A pattern is not accepted, because the"
+            " proxy resolves the name, so Holdfast cannot check its address",
+            field="proxied_hosts",
+        )
+    if select_allowed(destinations, hosts) != hosts:
+        raise InvalidArgument("each of proxied_hosts must also be allowed by allowed_hosts", field="proxied_hosts")
+    return hosts
+
+
+def select_allowed(destinations: Destinations, hosts: tuple[str, ...]) -> tuple[str, ...]:
+    """Return those exact hosts that are allowed."""
+    return tuple(host for host in hosts if allows_url(destinations, f"https://{host}"))
+
+
+def host_of(url: str) -> str:
+    """Return a URL's host, with its port unless that is 443. A malformed URL has none."""
+    if (endpoint := _find_endpoint(url)) is None:
+        return ""
+    host, port = endpoint
+    return host if port == _HTTPS_PORT else f"{host}:{port}"
+
+
+def is_proxied(destinations: Destinations, url: str) -> bool:
+    """Return whether a URL's host and port are marked for the outbound proxy."""
+    endpoint = _find_endpoint(url)
+    return endpoint is not None and endpoint in map(_split, destinations.proxied_hosts)
+
+
+def allows_unresolved(destinations: Destinations, host: str) -> bool:
+    """Return whether a host is a name, or an allowed IP address in any form that a proxy may accept."""
+    if ":" in host:
+        return allows_address(destinations, host)
+    try:
+        packed = socket.inet_aton(host)
+    except OSError:
+        return True
+    return allows_address(destinations, socket.inet_ntoa(packed))
 
 
 def check_url(url: str) -> None:

@@ -9,15 +9,15 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.common.globs import matches_glob
+from holdfast.core.identity.names import find_names
 from holdfast.core.imports.state import check_activated
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.notifications import destinations, payloads, transport
-from holdfast.core.notifications.messages import ADDED, REMOVED, TEST, Format, Message
+from holdfast.core.notifications import destinations, payloads, receivers, transport
+from holdfast.core.notifications.filters import selects_type
+from holdfast.core.notifications.messages import ITEM_TYPES, TEST, Format, Message
 from holdfast.core.notifications.ownership import Ownership, check_owners_rights
 from holdfast.core.notifications.records import (
-    DESTINATIONS,
     MOUNT,
     PROGRESS,
     SUBSCRIPTIONS,
@@ -28,32 +28,29 @@ from holdfast.core.notifications.records import (
     state_of,
     subscription_path,
 )
+from holdfast.core.notifications.retries import Result
 from holdfast.core.notifications.rights import OwnerRights
-from holdfast.core.outbound.tls_contexts import TlsSettings, shared_context
 from holdfast.core.plugin import (
     Boolean,
     Duration,
     FeatureLevel,
     Field,
     HandlerContext,
-    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
     StorageView,
     Text,
-    Texts,
-    presentation,
     records,
 )
 from holdfast.core.plugin.effects import Check, Effect
-from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.requester import requester_of
 from holdfast.core.strict_requests.fields import FilterTexts, without_blank
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
+from holdfast.core.watch.events import matches_type
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 PER_NAMESPACE_MAX = 100
@@ -70,28 +67,14 @@ _WRITE = Effect("subscription.write", "update subscriptions/{name}")
 _NAME = Text("", pattern=r"[\w.-]{1,64}", rule="up to 64 letters, digits, dots, underscores and hyphens")
 _CAPTURES = {"name": "Name of the subscription."}
 
-_DESTINATIONS: Mapping[str, Field] = {
-    "allowed_hosts": Texts(
-        "Hosts that URLs may name, such as *.example.com or example.com:8443.",
-        default=None,
-        count_max=256,
-        if_empty=IfEmpty.NOTHING,
-    ),
-    "allowed_networks": Networks(
-        "CIDR blocks that hosts may resolve to, besides public addresses.", default=None, if_empty=IfEmpty.NOTHING
-    ),
-}
-
 _SUBSCRIPTION: Mapping[str, Field] = {
-    "url": Text("The receiver's HTTPS URL. Setting it makes the caller the owner.", secret=True, bytes_max=2048),
-    "ca_cert": Text(
-        "PEM certificates of the receiver's CA. Only together with url.",
-        default=None,
-        bytes_max=16384,
-        value_format=presentation.Format.MULTILINE,
-    ),
+    **receivers.RECEIVER_FIELDS,
     "format": Text("The form of the messages.", choices=tuple(one.value for one in Format)),
-    "types": FilterTexts("Patterns of the types to send, or * for all.", default=None, count_max=_GLOBS_MAX),
+    "types": FilterTexts(
+        "Patterns of the types to send. * selects those of KV and attention; name the others, as in database/*.",
+        default=None,
+        count_max=_GLOBS_MAX,
+    ),
     "paths": FilterTexts("Patterns of the paths to report on, or * for all.", default=None, count_max=_GLOBS_MAX),
     "paused": Boolean("Whether messages wait instead of being sent."),
 }
@@ -111,6 +94,7 @@ class NotificationsEngine:
         "subscriptions",
         "subscriptions/{name}",
         "subscriptions/{name}/rotate",
+        "subscriptions/{name}/skip",
         "subscriptions/{name}/test",
     )
 
@@ -121,12 +105,14 @@ class NotificationsEngine:
         check_side_effects: Callable[[], None],
         rights: Callable[[], OwnerRights],
         runtime: Runtime,
+        cluster_name: str,
     ) -> None:
         self._ownership = Ownership(event_types, rights)
         self._event_types = event_types
         self._prepare = prepare
         self._check_side_effects = check_side_effects
         self._runtime = runtime
+        self._cluster_name = cluster_name
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mount."""
@@ -134,8 +120,10 @@ class NotificationsEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         config = {
-            Operation.READ: OperationSpec(_read_destinations, "Read the allowed destinations."),
-            Operation.UPDATE: OperationSpec(_write_destinations, "Set the allowed destinations.", _DESTINATIONS),
+            Operation.READ: OperationSpec(receivers.read_destinations, "Read the allowed destinations."),
+            Operation.UPDATE: OperationSpec(
+                receivers.write_destinations, "Set the allowed destinations.", receivers.DESTINATION_FIELDS
+            ),
         }
         listing = {Operation.LIST: OperationSpec(_list, "List the subscriptions with their state.")}
         subscription = {
@@ -144,6 +132,7 @@ class NotificationsEngine:
             Operation.DELETE: OperationSpec(_delete, "Delete a subscription and its waiting messages."),
         }
         rotate = {Operation.UPDATE: OperationSpec(_rotate, "Replace the signing secret, and return it.", _ROTATE)}
+        skip = {Operation.UPDATE: OperationSpec(_skip, "Replace the message that keeps failing with a gap.")}
         test = {Operation.UPDATE: OperationSpec(self._test, "Send a test message.", calls_external=True)}
         return (
             PathSpec("config", config, "The destinations that all namespaces may send to.", sudo=True, tree=True),
@@ -152,26 +141,32 @@ class NotificationsEngine:
                 "subscriptions/{name}", subscription, "A subscription.", captures=_CAPTURES, exists=_exists, tree=True
             ),
             PathSpec("subscriptions/{name}/rotate", rotate, "Its signing secret.", captures=_CAPTURES, tree=True),
+            PathSpec("subscriptions/{name}/skip", skip, "Its first waiting message.", captures=_CAPTURES, tree=True),
             PathSpec("subscriptions/{name}/test", test, "A test of its receiver.", captures=_CAPTURES, tree=True),
         )
 
     async def _write(self, ctx: HandlerContext, tree: StorageView) -> Response:
         assert isinstance(tree, Transaction)
         await _check_named(ctx)
-        (await tree.feature_level()).require(FeatureLevel.V0_8, "a notification subscription")
+        level = await tree.feature_level()
+        level.require(FeatureLevel.V0_8, "a notification subscription")
+        if ctx.data["authorization"]:
+            level.require(FeatureLevel.V0_9, "a subscription's authorization")
         before = await _find(ctx, tree)
-        subscription = self._apply_settings(ctx, before or await self._create(ctx, tree))
-        if ctx.data["url"]:
-            subscription = await self._set_receiver(ctx, tree, subscription)
-        elif ctx.data["ca_cert"] not in (None, subscription.ca_cert):
-            raise InvalidArgument("ca_cert decides who receives the messages: send url with it", field="ca_cert")
+        subscription = self._apply_settings(ctx, before or await self._create(ctx, tree), level)
+        subscription = await receivers.apply_receiver(ctx, tree, subscription)
+        if ctx.data["url"]:  # no receiver gets messages under another user's rights
+            subscription = await self._ownership.assign(ctx, tree, subscription)
         elif before is not None and (before.types, before.paths) != (subscription.types, subscription.paths):
             check_owners_rights(ctx, before.owner)
-        records.save(tree, subscription.storage_path, subscription)
-        warnings = await self._ownership.list_warnings(subscription) if ctx.data["url"] else ()
-        if before is not None:
-            return Response(warnings=warnings)
-        return Response(data={"signing_secret": payloads.encode_secret(subscription.key)}, warnings=warnings)
+        await _save(ctx, tree, subscription)
+        has_filter = ctx.data["types"] is not None or ctx.data["paths"] is not None
+        warnings = await self._ownership.list_warnings(subscription) if ctx.data["url"] or has_filter else ()
+        if before is None:
+            return Response(data={"signing_secret": payloads.encode_secret(subscription.key)}, warnings=warnings)
+        if before.authorization and not subscription.authorization and ctx.data["authorization"] is None:
+            warnings = (*warnings, receivers.AUTHORIZATION_DROPPED)
+        return Response(warnings=warnings)
 
     async def _create(self, ctx: HandlerContext, txn: Transaction) -> Subscription:
         name = _NAME.read(ctx.fields["name"], "name")
@@ -193,33 +188,26 @@ class NotificationsEngine:
             key=ctx.random_bytes(payloads.KEY_BYTES),
         )
 
-    def _apply_settings(self, ctx: HandlerContext, subscription: Subscription) -> Subscription:
+    def _apply_settings(self, ctx: HandlerContext, subscription: Subscription, level: FeatureLevel) -> Subscription:
         for field in ("types", "paths"):
             if (globs := ctx.data[field]) is not None:
                 if any(len(glob) > _GLOB_CHARS_MAX for glob in globs):
                     raise InvalidArgument(f"each of {field} may have {_GLOB_CHARS_MAX} characters", field=field)
                 subscription = replace(subscription, **{field: without_blank(globs)})
-        known = (*self._event_types, ADDED, REMOVED)
-        if not all(any(matches_glob(one, glob) for one in known) for glob in subscription.types):
+        known = (*self._event_types, *ITEM_TYPES)
+        if not all(any(matches_type(one, glob) for one in known) for glob in subscription.types):
             raise InvalidArgument(f"each of types must match one of {', '.join(known)}", field="types")
+        if ctx.data["types"] and any(selects_type(subscription, one) and not matches_type(one, "*") for one in known):
+            level.require(FeatureLevel.V0_9, "a subscription to rotations, renewals or reminders")
         if any(glob.startswith("/") or glob.endswith("/") for glob in subscription.paths):
             raise InvalidArgument('a path must not begin or end with "/": write a folder as FOLDER/*', field="paths")
         if ctx.data["format"]:
             subscription = replace(subscription, message_format=Format(ctx.data["format"]))
         if ctx.data["paused"] is not None:
-            subscription = replace(subscription, is_paused=ctx.data["paused"], is_restored=False)
+            subscription = replace(subscription, is_paused=ctx.data["paused"], is_restored=False, is_gone=False)
+        elif ctx.data["url"] and subscription.is_gone:
+            subscription = replace(subscription, is_paused=False, is_gone=False)
         return subscription
-
-    async def _set_receiver(self, ctx: HandlerContext, tree: Transaction, subscription: Subscription) -> Subscription:
-        """Make the caller the owner, so that no receiver gets messages under another user's rights."""
-        url = ctx.data["url"]
-        destinations.check_url(url)
-        if not destinations.allows_url(await _load_destinations(tree), url):
-            raise FailedPrecondition(transport.HOST_NOT_ALLOWED)
-        ca_cert = subscription.ca_cert if ctx.data["ca_cert"] is None else ctx.data["ca_cert"]
-        if ca_cert:
-            _check_ca(ca_cert)
-        return await self._ownership.assign(ctx, tree, replace(subscription, url=url, ca_cert=ca_cert))
 
     async def _test(self, ctx: HandlerContext, tree: StorageView) -> Response:
         assert isinstance(tree, Transaction)
@@ -228,31 +216,13 @@ class NotificationsEngine:
         await check_activated(tree)
         self._check_side_effects()
         hashable = replace(subscription, login=None)  # a login's metadata is a dict, and sending does not need it
-        error = await ctx.compute(self._post_test, hashable, await _load_destinations(tree))
-        return Response(data={"delivered": not error, "error": error})
+        result = await ctx.compute(self._post_test, hashable, await receivers.load_destinations(tree))
+        return Response(data={"delivered": not result.error, "error": result.error})
 
-    def _post_test(self, subscription: Subscription, allowed: Destinations) -> str:
+    def _post_test(self, subscription: Subscription, allowed: Destinations) -> Result:
         now = self._runtime.now()
         message = Message(id=self._runtime.random_bytes(16).hex(), type=TEST, time=now)
-        return transport.post(subscription, allowed, message, now, TEST_TIMEOUT_S)
-
-
-async def _read_destinations(ctx: HandlerContext, tree: StorageView) -> Response:
-    _require_root(ctx)
-    stored = await _load_destinations(tree)
-    return Response(data={"allowed_hosts": list(stored.hosts), "allowed_networks": list(stored.networks)})
-
-
-async def _write_destinations(ctx: HandlerContext, tree: StorageView) -> Response:
-    _require_root(ctx)
-    (await tree.feature_level()).require(FeatureLevel.V0_8, "allowing a notification destination")
-    stored = await _load_destinations(tree)
-    if ctx.data["allowed_hosts"] is not None:
-        stored = replace(stored, hosts=destinations.parse_hosts(ctx.data["allowed_hosts"]))
-    if ctx.data["allowed_networks"] is not None:
-        stored = replace(stored, networks=tuple(ctx.data["allowed_networks"]))
-    records.save(tree, DESTINATIONS, stored)
-    return await _read_destinations(ctx, tree)
+        return transport.post(subscription, allowed, message, self._cluster_name, now, TEST_TIMEOUT_S)
 
 
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -261,14 +231,14 @@ async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
         if (
             subscription := await records.find(tree, subscription_path(ctx.scope.uuid, name), Subscription)
         ) is not None:
-            found[name] = await _to_response(tree, subscription)
+            found[name] = await _to_response(ctx, tree, subscription)
     if not found:
         raise NotFound("this namespace has no subscriptions: see `holdfast notification write`")
     return Response(data={"keys": list(found), "key_info": found})
 
 
 async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
-    return Response(data=await _to_response(tree, await _get(ctx, tree)))
+    return Response(data=await _to_response(ctx, tree, await _get(ctx, tree)))
 
 
 async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -288,8 +258,20 @@ async def _rotate(ctx: HandlerContext, tree: StorageView) -> Response:
         previous_key=before.key if overlap else b"",
         previous_key_expires=ctx.now + overlap if overlap else None,
     )
-    records.save(tree, rotated.storage_path, rotated)
+    await _save(ctx, tree, rotated)
     return Response(data={"signing_secret": payloads.encode_secret(rotated.key)})
+
+
+async def _skip(ctx: HandlerContext, tree: StorageView) -> Response:
+    """The request names a place in the queue, so that it skips no other message if the first has arrived meanwhile."""
+    await _check_named(ctx)
+    (await tree.feature_level()).require(FeatureLevel.V0_9, "skipping a message")
+    subscription = await _get(ctx, tree)
+    progress = await _load_progress(tree, subscription)
+    if not (progress.error and progress.waiting):
+        raise FailedPrecondition("no waiting message has failed, so none was skipped: see `holdfast notification read`")
+    await _save(ctx, tree, replace(subscription, skip_after=progress.done))
+    return Response()
 
 
 async def _check_named(ctx: HandlerContext) -> None:
@@ -298,25 +280,6 @@ async def _check_named(ctx: HandlerContext) -> None:
             "permission denied: only a wildcard grants this request. Ask an administrator for a rule that names"
             f" {MOUNT}subscriptions/"
         )
-
-
-def _check_ca(ca_cert: str) -> None:
-    try:
-        if "PRIVATE KEY" not in ca_cert:
-            shared_context(TlsSettings(ca_cert))
-            return
-    except (OSError, ValueError):
-        pass
-    raise InvalidArgument("ca_cert must be certificates in PEM format, without a private key", field="ca_cert")
-
-
-def _require_root(ctx: HandlerContext) -> None:
-    if not ctx.scope.is_root:
-        raise Unimplemented("the root namespace allows the destinations of all namespaces: send the request there")
-
-
-async def _load_destinations(tree: StorageView) -> Destinations:
-    return await records.find(tree, DESTINATIONS, Destinations) or Destinations()
 
 
 async def _list_names(ctx: HandlerContext, tree: StorageView) -> list[str]:
@@ -338,23 +301,41 @@ async def _get(ctx: HandlerContext, tree: StorageView) -> Subscription:
     return subscription
 
 
-async def _to_response(tree: StorageView, subscription: Subscription) -> dict[str, Any]:
+async def _save(ctx: HandlerContext, tree: StorageView, subscription: Subscription) -> None:
+    if await tree.feature_level() >= FeatureLevel.V0_9:
+        subscription = replace(subscription, updated=ctx.now)
+    records.save(tree, subscription.storage_path, subscription)
+
+
+async def _load_progress(tree: StorageView, subscription: Subscription) -> Progress:
     assert isinstance(tree, Transaction)
-    progress = await tree.unchecked(records.find(tree, f"{PROGRESS}/{subscription.id}", Progress)) or Progress()
+    return await tree.unchecked(records.find(tree, f"{PROGRESS}/{subscription.id}", Progress)) or Progress()
+
+
+async def _to_response(ctx: HandlerContext, tree: StorageView, subscription: Subscription) -> dict[str, Any]:
+    assert isinstance(tree, Transaction)
+    progress = await _load_progress(tree, subscription)
+    entity_id = subscription.owner.entity_id
+    names = await find_names(tree, ctx.caller.scope, ctx.scope, [entity_id])
     return {
         "name": subscription.name,
+        "host": destinations.host_of(subscription.url),
+        "has_authorization": bool(subscription.authorization),
         "format": subscription.message_format.value,
         "types": list(subscription.types),
         "paths": list(subscription.paths),
         "ca_cert": subscription.ca_cert,
         "paused": subscription.is_paused,
         "owner": subscription.owner.display_name,
+        "owner_name": names.get(entity_id, ""),
         "created_time": rfc3339(subscription.created),
+        "updated_time": _format_time(subscription.updated),
         "state": state_of(subscription, progress).value,
         "waiting": progress.waiting,
         "last_delivery_time": _format_time(progress.delivered),
         "failing_since": _format_time(progress.failing_since),
         "last_error": progress.error,
+        "warnings": list(progress.warnings),
     }
 
 

@@ -108,7 +108,10 @@ class Notifier:
         if term is None or not term.is_loaded:
             return None
         progress = term.outbox.progress
-        states = Counter(state_of(one, progress[one.id]) for one in term.recorder.subscriptions.values())
+        states = Counter(
+            State.FAILING if one.is_gone else state_of(one, progress[one.id])  # nobody chose that pause
+            for one in term.recorder.subscriptions.values()
+        )
         return Status(states, len(term.outbox))
 
     def on_unsealed(self) -> None:
@@ -199,6 +202,7 @@ class Notifier:
             return IDLE_S
         txn = self._services.transaction()
         may_send = await checked(txn, is_activated(txn), self._services.runtime.on_inconsistent)
+        term.outbox.level = await txn.feature_level()
         if self._term is not term:
             return 0.0
         if may_send:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.notifications.messages import GAP, AnnouncedItem, AttentionItem, GapReason, Message
 from holdfast.core.notifications.records import ANNOUNCED, MESSAGES, PROGRESS, Progress
-from holdfast.core.plugin import records
+from holdfast.core.plugin import FeatureLevel, records
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
@@ -56,11 +56,17 @@ class Outbox:
         self.announced: dict[str, AnnouncedItem] = {}
         self.is_urgent = False
         """Whether there is a new message or gap to store. Other changes can wait."""
+        self.level = FeatureLevel.V0_8
+        """The cluster's feature level. The notifier keeps it current."""
         self._runtime = runtime
         self._counts = counts
         self._messages: dict[int, Message] = {}
         self._references = Counter[int]()
         self._queues: dict[str, deque[int]] = {}
+        self._unproven: set[str] = set()
+        """The subscriptions that have failed to send a real message. An accepted gap does not end that failure."""
+        self._uncounted: set[str] = set()
+        """The subscriptions whose `Progress.waiting` is outdated."""
         self._last_number = 0
         self._stored_number = 0
         self._writes: Writes = {}
@@ -71,10 +77,11 @@ class Outbox:
     @property
     def has_changes(self) -> bool:
         """Whether anything is not stored yet."""
-        return bool(self._writes)
+        return bool(self._writes or self._uncounted)
 
     async def load(self, txn: Transaction, subscription_ids: Collection[str]) -> None:
         """Read the stored state. A record that cannot be read is deleted, and becomes a gap."""
+        self.level = await txn.feature_level()
         self.progress = await self._load_folder(txn, PROGRESS, Progress)
         self.announced = await self._load_folder(txn, ANNOUNCED, AnnouncedItem)
         messages = {int(name): one for name, one in (await self._load_folder(txn, MESSAGES, Message)).items()}
@@ -87,6 +94,8 @@ class Outbox:
             self._enqueue(number, messages[number], waiting)
         self._last_number = max([0, *messages, *(progress.done for progress in self.progress.values())])
         self._stored_number = self._last_number
+        self._uncounted = {one for one, queue in self._queues.items() if len(queue) != self.progress[one].waiting}
+        self._unproven = set(filter(self._may_have_failed_a_message, self.progress))
         if is_damaged:
             self.add_gap(subscription_ids, GapReason.INTERRUPTED)
 
@@ -96,6 +105,8 @@ class Outbox:
             for number in self._queues.pop(gone):
                 self._release(number)
             del self.progress[gone]
+            self._unproven.discard(gone)
+            self._uncounted.discard(gone)
             self._writes[f"{PROGRESS}/{gone}"] = None
         for one in subscription_ids:
             self.progress.setdefault(one, Progress())
@@ -112,8 +123,7 @@ class Outbox:
         self._enqueue(self._last_number, message, recipients)
         self._writes[f"{MESSAGES}/{self._last_number}"] = replace(message, recipients=tuple(recipients))
         self.is_urgent = True
-        for one in recipients:
-            self._update(one)
+        self._uncounted.update(recipients)
         while len(self._messages) > MESSAGES_MAX:
             longest = max(self._queues, key=lambda one: len(self._queues[one]))
             self._pop(longest, len(self._queues[longest]) // 10 + 1)
@@ -156,19 +166,38 @@ class Outbox:
             self._update(subscription_id, gap=None)
         elif queue and queue[0] == waiting.number:
             self._pop(subscription_id)
-        is_progress = is_delivered and waiting.message.gap is not GapReason.REJECTED  # the next may be rejected too
-        if is_progress:
+        if is_delivered and waiting.message.gap is None:
+            self._unproven.discard(subscription_id)
+        if subscription_id in self._unproven:
+            return
+        if is_delivered:
             self._update(subscription_id, delivered=self._runtime.now())
-        if (is_progress or not queue) and self.progress[subscription_id].gap is None:
+        if (is_delivered or not queue) and self.progress[subscription_id].gap is None:
             self._update(subscription_id, failing_since=None, error="")
+
+    def note_undelivered(self, subscription_id: str) -> None:
+        """Keep a subscription's failure until its receiver accepts a message that is not a gap."""
+        if subscription_id in self.progress:
+            self._unproven.add(subscription_id)
 
     def fail(self, subscription_id: str, error: str) -> None:
         """Record a failed attempt. One that fails like the last changes no record."""
         if (progress := self.progress.get(subscription_id)) is not None and progress.error != error:
             self._update(subscription_id, error=error, failing_since=progress.failing_since or self._runtime.now())
 
-    def list_unstored(self) -> Unstored:
-        """Return the changes to store. Call `mark_stored` afterwards."""
+    def set_warnings(self, subscription_id: str, warnings: tuple[str, ...]) -> None:
+        """Record why a subscription's owner would get nothing that a filter selects."""
+        progress = self.progress.get(subscription_id)
+        if progress is not None and progress.warnings != warnings and self.level >= FeatureLevel.V0_9:
+            self._update(subscription_id, warnings=warnings)
+
+    def list_unstored(self, *, with_counts: bool = True) -> Unstored:
+        """Return the changes to store. Call `mark_stored` afterwards.
+
+        with_counts: whether to include the records in which only the number of waiting messages has changed.
+        """
+        while with_counts and self._uncounted:
+            self._update(self._uncounted.pop())
         self.is_urgent = False
         return Unstored(dict(self._writes), self._last_number)
 
@@ -183,6 +212,12 @@ class Outbox:
         found, damaged = await load_folder(txn, folder, kind)
         self._writes |= dict.fromkeys(f"{folder}/{name}" for name in damaged)
         return dict(found)
+
+    def _may_have_failed_a_message(self, subscription_id: str) -> bool:
+        """Return whether a subscription is failing, and not only because of a gap that waits."""
+        progress = self.progress[subscription_id]
+        has_other_gap = progress.gap is not None and progress.gap.gap is not GapReason.REJECTED
+        return bool(progress.error) and (bool(self._queues[subscription_id]) or not has_other_gap)
 
     def _enqueue(self, number: int, message: Message, recipients: Sequence[str]) -> None:
         if not recipients:
@@ -209,6 +244,7 @@ class Outbox:
     def _update(self, subscription_id: str, **changes: object) -> None:
         progress = replace(self.progress[subscription_id], waiting=len(self._queues[subscription_id]), **changes)
         self.progress[subscription_id] = progress
+        self._uncounted.discard(subscription_id)
         self._writes[f"{PROGRESS}/{subscription_id}"] = progress
 
 

@@ -53,6 +53,8 @@ class Destinations(msgspec.Struct, frozen=True, kw_only=True):
     hosts: tuple[str, ...] = ()
     networks: tuple[str, ...] = ()
     """The addresses that are allowed although they are not public."""
+    proxied_hosts: tuple[str, ...] = ()
+    """The exact hosts that are reached through the node's outbound proxy. From level 8."""
     format: int = FORMAT
 
 
@@ -90,6 +92,14 @@ class Subscription(Redacted, frozen=True, kw_only=True):
     is_paused: bool = False
     is_restored: bool = False
     """Whether it was paused by a restore into a new cluster."""
+    is_gone: bool = False
+    """Whether it was paused because the receiver responded with 410. From level 8, like the next three fields."""
+    authorization: str = ""
+    """The value of the `Authorization` header."""
+    skip_after: int | None = None
+    """The first waiting message is to be skipped if `Progress.done` has this value."""
+    updated: datetime | None = None
+    """When a request last changed it."""
     format: int = FORMAT
 
     @property
@@ -119,6 +129,8 @@ class Progress(Redacted, frozen=True, kw_only=True):
     delivered: datetime | None = None
     failing_since: datetime | None = None
     error: str = ""
+    warnings: tuple[str, ...] = ()
+    """Why the owner would get nothing that a filter selects, as of the last survey. From level 8."""
     format: int = FORMAT
 
 

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 import structlog
+from msgspec.structs import replace
 
 from holdfast.cluster.fail_stop import is_local_damage
+from holdfast.cluster.raft.consensus import Applied
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.imports.state import is_activated
 from holdfast.core.notifications import transport
@@ -16,20 +19,22 @@ from holdfast.core.notifications.filters import selects_message
 from holdfast.core.notifications.messages import GAP, GapReason, Message
 from holdfast.core.notifications.outbox import Outbox, Waiting
 from holdfast.core.notifications.records import DESTINATIONS, MOUNT, Destinations, Subscription
+from holdfast.core.notifications.retries import Rejections, Result
 from holdfast.core.notifications.services import Services
 from holdfast.core.outbound.breaker import PROBE_INTERVAL_S
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.plugin import records
+from holdfast.core.plugin import FeatureLevel, records
 from holdfast.core.shares.queue import Tenant
-from holdfast.proto.errors import Conflict, Overloaded, Unavailable
+from holdfast.proto.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.inconsistency import checked
+from holdfast.storage.transaction import Transaction
 
 PAUSE_S_MIN = 1.0
 PAUSE_S_MAX = 300.0
 
-BYPASS_PAUSE_S = 64.0
-"""The pause from which the sender tests whether only the first message fails. It follows the seventh attempt."""
+OVERTAKE_PAUSE_S = 64.0
+"""The pause from which messages overtake a gap that fails. It follows the seventh attempt."""
 
 OUTCOMES = DELIVERED, FAILED, DENIED = "delivered", "failed", "denied"
 
@@ -38,7 +43,9 @@ NOT_ENTITLED = (
     " the namespace's lock, or set the URL again to become the owner"
 )
 
-_BARRIER_TIMEOUT_S = 5.0
+SKIPPED = "a failing message was skipped, and no other has arrived since"
+
+_CONSENSUS_TIMEOUT_S = 5.0
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -57,18 +64,41 @@ class Senders:
         self._tasks = tasks
         self._running: dict[str, asyncio.Event] = {}
         """By subscription ID. The event ends the pause after a failure."""
+        self._changed: set[str] = set()
+        self._rejections = defaultdict[str, Rejections](Rejections)
 
     def start(self, subscriptions: Iterable[Subscription]) -> None:
-        """Start a sender for each subscription that needs one."""
+        """Skip what the owners have asked to skip, and start or wake the senders that have work."""
         for one in subscriptions:
-            if not one.is_paused and one.id not in self._running and self._outbox.find_next(one.id) is not None:
+            self._skip_if_asked(one)
+            if one.id in self._running:
+                if one.id in self._changed:
+                    self._running[one.id].set()
+            elif not one.is_paused and self._outbox.find_next(one.id) is not None:
                 self._running[one.id] = asyncio.Event()
                 self._tasks.spawn(self._run(one), name="notification sender")
+        for subscription_id in self._changed:
+            self._rejections.pop(subscription_id, None)
+        self._changed.clear()
 
-    def retry_now(self, subscription_ids: Iterable[str]) -> None:
-        """End the pauses of some senders."""
-        for one in self._running.keys() & subscription_ids:
-            self._running[one].set()
+    def retry_now(self, subscription_ids: Collection[str]) -> None:
+        """Let the next `start` end the pauses of subscriptions that were changed or deleted."""
+        self._changed.update(subscription_ids)
+
+    def _skip_if_asked(self, subscription: Subscription) -> None:
+        outbox = self._outbox
+        progress = outbox.progress.get(subscription.id)
+        if progress is None or progress.done != subscription.skip_after:
+            return
+        if (waiting := outbox.find_queued(subscription.id)) is not None:
+            outbox.add_gap([subscription.id], GapReason.REJECTED)
+            self._drop(subscription, waiting, SKIPPED)
+
+    def _drop(self, subscription: Subscription, waiting: Waiting, cause: str) -> None:
+        log.warning("notification_dropped", subscription=subscription.api_path, type=waiting.message.type, cause=cause)
+        self._outbox.note_undelivered(subscription.id)
+        self._outbox.fail(subscription.id, cause)
+        self._outbox.finish(subscription.id, waiting, is_delivered=False)
 
     async def _run(self, subscription: Subscription) -> None:
         changed = self._running[subscription.id]
@@ -76,45 +106,61 @@ class Senders:
         try:
             while (waiting := self._outbox.find_next(subscription.id)) is not None:
                 changed.clear()
-                error = await self._try(subscription, waiting)
-                if error:
-                    self._note_failure(subscription, error)
-                if error and pause_s >= BYPASS_PAUSE_S:
-                    await asyncio.sleep(PROBE_INTERVAL_S)  # a timeout has opened the receiver's breaker
-                    if waiting.message.gap is not None:
-                        await self._overtake_gap(subscription)
-                    elif error not in transport.RETRY_LATER and await self._replace_with_gap(subscription, waiting):
-                        error = ""
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(pause_s if error else 0):
-                        await changed.wait()
-                pause_s = min(2 * pause_s, PAUSE_S_MAX) if error and not changed.is_set() else PAUSE_S_MIN
+                result = await self._try(subscription, waiting)
+                if result.error:
+                    self._note_failure(subscription, result.error)
+                    result = await self._bypass_if_due(subscription, waiting, result, pause_s)
+                await self._pause(changed, result, pause_s if result.error else 0)
+                pause_s = min(2 * pause_s, PAUSE_S_MAX) if result.error and not changed.is_set() else PAUSE_S_MIN
         except _Held:
             await asyncio.sleep(PAUSE_S_MIN)
         finally:
             del self._running[subscription.id]
 
-    async def _replace_with_gap(self, subscription: Subscription, waiting: Waiting) -> bool:
-        """Drop a message if the receiver accepts a gap in its place. Return whether it has left the queue."""
+    async def _pause(self, changed: asyncio.Event, result: Result, pause_s: float) -> None:
+        """Wait, at least as long as the receiver has asked, or until the settings change."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(max(pause_s, result.find_requested_pause_s(self._services.runtime.now()))):
+                await changed.wait()
+
+    async def _bypass_if_due(
+        self, subscription: Subscription, waiting: Waiting, failure: Result, pause_s: float
+    ) -> Result:
+        """Try to get past a message that keeps failing. Return the result that decides the next pause."""
+        is_gap = waiting.message.gap is not None
+        if not (pause_s >= OVERTAKE_PAUSE_S if is_gap else self._may_drop(subscription)):
+            return failure
+        changed = self._running[subscription.id]
+        await self._pause(changed, failure, PROBE_INTERVAL_S)  # a timeout has opened the receiver's breaker
+        if changed.is_set():
+            return failure
+        if is_gap:
+            return await self._overtake_gap(subscription) or Result(failure.error)
+        return await self._replace_with_gap(subscription, waiting)
+
+    def _may_drop(self, subscription: Subscription) -> bool:
+        return self._rejections[subscription.id].allow_drop(self._services.runtime.monotonic())
+
+    async def _replace_with_gap(self, subscription: Subscription, waiting: Waiting) -> Result:
+        """Drop a message if the receiver accepts a gap in its place, and still rejects the message."""
         message = waiting.message
         gap = Message(id=f"{message.id}/gap", type=GAP, time=self._services.runtime.now(), gap=GapReason.REJECTED)
-        if await self._try(subscription, Waiting(0, gap)):
-            return False
+        if (result := await self._try(subscription, Waiting(0, gap))).error:
+            return result
         self._services.counts.gaps[GapReason.REJECTED] += 1
-        error = await self._try(subscription, waiting)  # an outage may have ended just before the gap
-        if error in transport.RETRY_LATER:
-            return False
-        if error:
-            log.warning("notification_dropped", subscription=subscription.api_path, type=message.type, cause=error)
-            self._outbox.finish(subscription.id, waiting, is_delivered=False)
-        return True
+        result = await self._try(subscription, waiting)  # an outage may have ended just before the gap
+        if not result.error or not self._may_drop(subscription):
+            return result
+        self._drop(subscription, waiting, f"a message was dropped, and no other has arrived since: {result.error}")
+        return Result(retry_after=result.retry_after)
 
-    async def _overtake_gap(self, subscription: Subscription) -> None:
-        """Send the messages behind a gap that fails. The gap keeps waiting, and the subscription keeps failing."""
+    async def _overtake_gap(self, subscription: Subscription) -> Result | None:
+        """Send the messages behind a gap that fails, and return the first failure. The gap keeps waiting."""
         while (queued := self._outbox.find_queued(subscription.id)) is not None:
-            if await self._try(subscription, queued):
-                return
+            if (result := await self._try(subscription, queued)).error:
+                return result
             await asyncio.sleep(0)
+        return None
 
     def _note_failure(self, subscription: Subscription, error: str) -> None:
         self._services.counts.attempts[FAILED] += 1
@@ -123,54 +169,94 @@ class Senders:
             log.warning("notification_failed", subscription=subscription.api_path, cause=error)
         self._outbox.fail(subscription.id, error)
 
-    async def _try(self, subscription: Subscription, waiting: Waiting) -> str:
-        """Return why an attempt failed, or "". Raises _Held."""
+    async def _try(self, subscription: Subscription, waiting: Waiting) -> Result:
+        """Make one attempt. Raises _Held."""
         try:
-            return await self._send(subscription, waiting)
-        except (_Held, Unavailable, Overloaded, Conflict):
+            result = await self._send(subscription, waiting)
+        except (_Held, Unavailable, Overloaded, Conflict, OutcomeUnknown):
             raise _Held from None
         except Exception as error:  # noqa: BLE001  (its message may contain the URL)
             if is_local_damage(error):
                 self._services.runtime.on_fatal(error)
                 raise _Held from None
-            return f"the leader failed with {type(error).__name__}: run `holdfast operator diagnose`"
+            result = Result(f"the leader failed with {type(error).__name__}: run `holdfast operator diagnose`")
+        rejections = self._rejections[subscription.id]
+        if waiting.message.gap is None:
+            rejections.note(waiting.message.id, result, self._services.runtime.monotonic())
+        elif result.error:
+            rejections.reset()
+        return result
 
-    async def _send(self, known: Subscription, waiting: Waiting) -> str:
+    async def _send(self, known: Subscription, waiting: Waiting) -> Result:
         services = self._services
         subscription, destinations = await self._read_current(known)
         if not selects_message(subscription, waiting.message):
             self._outbox.finish(subscription.id, waiting, is_delivered=False)
-            return ""
+            return Result()
         if not await services.rights.allows(subscription, waiting.message):
-            if waiting.message.gap is not None or not await services.rights.sees_any_type(subscription):
-                return NOT_ENTITLED
-            services.counts.attempts[DENIED] += 1
-            self._outbox.finish(subscription.id, waiting, is_delivered=False)
-            return ""
+            return await self._withhold(subscription, waiting)
         services.check_side_effects()
         now = services.runtime.now()
-        with calling_for(subscription.id, Tenant(subscription.namespace, MOUNT), transport.TIMEOUT_S):
-            error = await run_in_thread(
-                transport.post, subscription, destinations, waiting.message, now, transport.TIMEOUT_S
+        timeout_s = transport.TIMEOUT_S
+        with calling_for(subscription.id, Tenant(subscription.namespace, MOUNT), timeout_s):
+            result = await run_in_thread(
+                transport.post, subscription, destinations, waiting.message, services.cluster_name, now, timeout_s
             )
-        if not error:
+        if not result.error:
             services.counts.attempts[DELIVERED] += 1
             self._outbox.finish(subscription.id, waiting, is_delivered=True)
-        return error
+        elif waiting.message.gap is None:
+            self._outbox.note_undelivered(subscription.id)
+        if result.is_gone and await self._pause_gone(subscription):
+            self._note_failure(subscription, result.error)
+            raise _Held
+        return result
+
+    async def _withhold(self, subscription: Subscription, first: Waiting) -> Result:
+        """Replace a denied message, and the denied ones behind it, with one gap. Without any access, they wait."""
+        rights = self._services.rights
+        waiting: Waiting | None = first
+        while waiting is not None:
+            if waiting.message.gap is not None or not await rights.sees_any_type(subscription):
+                return Result(NOT_ENTITLED)
+            self._services.counts.attempts[DENIED] += 1
+            if (progress := self._outbox.progress.get(subscription.id)) is not None and progress.gap is None:
+                self._outbox.add_gap([subscription.id], GapReason.ACCESS)
+            self._outbox.finish(subscription.id, waiting, is_delivered=False)
+            await asyncio.sleep(0)
+            waiting = self._outbox.find_queued(subscription.id)
+            if waiting is not None and await rights.allows(subscription, waiting.message):
+                break
+        return Result()
+
+    async def _pause_gone(self, sent: Subscription) -> bool:
+        """Pause a subscription whose receiver has responded with 410. Return whether that was done."""
+        consensus = self._services.consensus
+        txn = self._services.transaction()
+        current = await self._read_subscription(txn, sent)
+        if current.url != sent.url or await txn.feature_level() < FeatureLevel.V0_9:
+            return False
+        records.save(txn, current.storage_path, replace(current, is_paused=True, is_gone=True))
+        return isinstance(await consensus.propose(txn.batch(), timeout_s=_CONSENSUS_TIMEOUT_S), Applied)
 
     async def _read_current(self, known: Subscription) -> tuple[Subscription, Destinations]:
         """Read the settings as of now, so that no attempt begins after a change was acknowledged. Raises _Held."""
         consensus = self._services.consensus
         if not consensus.current():
-            await consensus.read_barrier(timeout_s=_BARRIER_TIMEOUT_S)
+            await consensus.read_barrier(timeout_s=_CONSENSUS_TIMEOUT_S)
         txn = self._services.transaction()
 
         async def read() -> tuple[Subscription, Destinations]:
-            subscription = await records.find(txn, known.storage_path, Subscription)
-            if subscription is None or subscription.id != known.id or subscription.is_paused:
-                raise _Held
-            if consensus.leader_term() != self._term or not await is_activated(txn):
-                raise _Held
+            subscription = await self._read_subscription(txn, known)
             return subscription, await records.find(txn, DESTINATIONS, Destinations) or Destinations()
 
         return await checked(txn, read(), self._services.runtime.on_inconsistent)
+
+    async def _read_subscription(self, txn: Transaction, known: Subscription) -> Subscription:
+        """Raises _Held unless this node may send for it."""
+        subscription = await records.find(txn, known.storage_path, Subscription)
+        if subscription is None or subscription.id != known.id or subscription.is_paused:
+            raise _Held
+        if self._services.consensus.leader_term() != self._term or not await is_activated(txn):
+            raise _Held
+        return subscription

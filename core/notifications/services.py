@@ -30,6 +30,7 @@ class Services:
     check_side_effects: Callable[[], None]
     """Raises Unavailable while another cluster may have been promoted."""
     runtime: Runtime
+    cluster_name: str
     counts: Counts = field(default_factory=Counts)
 
     async def find_position(self, txn: Transaction) -> Position:

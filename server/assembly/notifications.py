@@ -39,7 +39,7 @@ def build_notifier(
     def transaction() -> Transaction:
         return Transaction(consensus.instrumented, consensus.barrier())
 
-    rights = OwnerRights(core.scheduled_requests, OwnerLogins(leader.upkeep.methods), source.describer.event_types)
+    rights = OwnerRights(core.scheduled_requests, OwnerLogins(leader.upkeep.methods), source.event_types)
     survey = Survey(
         checks=MountChecks(leader.upkeep.engines, leader.upkeep.methods, base.runtime.explain_purge_hold),
         read_fallbacks=leader.destinations.read_fallbacks,
@@ -56,6 +56,7 @@ def build_notifier(
         survey=survey,
         check_side_effects=consensus.replication.fence.check_side_effects,
         runtime=base.runtime,
+        cluster_name=base.config.cluster_name,
     )
     notifier = Notifier(services, listen, lambda: tracker.whole and not tracker.closed)
     base.metrics.add_collector(NotificationCollector(notifier))

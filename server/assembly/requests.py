@@ -82,6 +82,7 @@ def build_requests(
         guards.check_side_effects,
         lambda: later.requests.notifier.rights,
         runtime,
+        base.config.cluster_name,
     )
     mounts = [
         *audit_mounts(devices),

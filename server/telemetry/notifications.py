@@ -33,7 +33,9 @@ class NotificationCollector(Collector):
         for reason in GapReason:
             gaps.add_metric([reason.value], counts.gaps[reason])
         subscriptions = GaugeMetricFamily(
-            "holdfast_notification_subscriptions", "On the leader: subscriptions, by state.", labels=["state"]
+            "holdfast_notification_subscriptions",
+            "On the leader: subscriptions, by state. One that its receiver has paused with status 410 is failing.",
+            labels=["state"],
         )
         for state in State:
             subscriptions.add_metric([state.value], 0 if status is None else status.subscriptions[state])

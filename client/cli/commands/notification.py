@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import IO
+from typing import IO, Any
 
 import click
 
@@ -35,23 +35,31 @@ def notification() -> None:
 
 
 @notification.command(cls=Command, context_settings=SETTINGS)
+@click.option("--host", "hosts", multiple=True, metavar="HOST[:PORT]", help="Host to allow. Can be repeated.")
 @click.option(
-    "--host", "hosts", multiple=True, required=True, metavar="HOST[:PORT]", help="Host to allow. Can be repeated."
+    "--proxied-host",
+    "proxied_hosts",
+    multiple=True,
+    metavar="HOST[:PORT]",
+    help="Host to allow, and to reach through outbound_proxy. Can be repeated.",
 )
 @click.option("--network", "networks", multiple=True, metavar="CIDR", help="Private network to allow. Can be repeated.")
 @pass_app
-def allow(app: App, hosts: tuple[str, ...], networks: tuple[str, ...]) -> None:
+def allow(app: App, hosts: tuple[str, ...], proxied_hosts: tuple[str, ...], networks: tuple[str, ...]) -> None:
     """Replace the destinations that subscriptions may use.
 
-    A URL needs an allowed host, and that must resolve to a public address or into an allowed network. -host='' allows
-    nothing. Needs sudo in the root namespace.
+    A URL needs an allowed host, and that must resolve to a public address or into an allowed network. The name of a
+    proxied host is left to the proxy. -host='' allows nothing. Needs sudo in the root namespace.
 
     \b
-    Example:
+    Examples:
       holdfast notification allow -host=hooks.slack.com -host='*.example.com:8443' -network=10.20.0.0/16
+      holdfast notification allow -proxied-host=hooks.slack.com
     """
+    if not (hosts or proxied_hosts):
+        raise click.UsageError("Missing option '--host' or '--proxied-host'.")
     with _connect(app) as notifications:
-        data = notifications.allow(list(hosts), list(networks))
+        data = notifications.allow(list(hosts), list(networks), proxied_hosts=list(proxied_hosts))
     app.show(data, lambda: pairs(data))
 
 
@@ -73,6 +81,11 @@ def destinations(app: App) -> None:
 @click.argument("name")
 @click.option("--url", metavar="URL", help="The receiver's HTTPS URL, @FILE, or - for standard input.")
 @click.option("--receiver-ca", type=click.File(), metavar="FILE", help="The receiver's CA (PEM). Needs -url.")
+@click.option(
+    "--authorization",
+    metavar="VALUE",
+    help="The Authorization header's value, @FILE, or - for standard input. Empty removes it. Needs -url.",
+)
 @click.option("--message-format", type=click.Choice(["standard", "slack"]), help="The form of the messages.")
 @click.option("--type", "types", multiple=True, metavar="PATTERN", help="Type to send. Can be repeated.")
 @click.option("--path", "paths", multiple=True, metavar="PATTERN", help="Path to report on. Can be repeated.")
@@ -83,6 +96,7 @@ def write(
     name: str,
     url: str | None,
     receiver_ca: IO[str] | None,
+    authorization: str | None,
     message_format: str | None,
     types: tuple[str, ...],
     paths: tuple[str, ...],
@@ -90,8 +104,9 @@ def write(
 ) -> None:
     """Create a subscription, or change the given settings.
 
-    A new one selects all types and paths by default, and its signing secret is printed once. The caller who sets
-    the URL becomes the owner, and messages name only what the owner may see.
+    By default, a new one selects all paths, and the types of KV and attention, as * does. Name the other types, as in
+    -type='database/*'. The signing secret is printed once. The caller who sets the URL becomes the owner, and
+    messages name only what the owner may see.
 
     \b
     Examples:
@@ -99,13 +114,15 @@ def write(
       holdfast notification write owners -url=- -message-format=slack -type='attention/*'
       holdfast notification write deploy -paused=false
     """
-    if url is not None and not (url := str(app.data((f"url={url}",)).fields["url"]).strip()):
+    credentials = _read_credentials(app, url=url, authorization=authorization)
+    if credentials.get("url") == "":
         raise InvalidArgument("-url is empty: give the receiver's HTTPS URL", field="url")
     with _connect(app) as notifications:
         secret = notifications.write(
             name,
-            url=url,
+            url=credentials.get("url"),
             ca_cert=None if receiver_ca is None else receiver_ca.read(),
+            authorization=credentials.get("authorization"),
             message_format=message_format,
             types=list(types) or None,
             paths=list(paths) or None,
@@ -128,8 +145,11 @@ def list_(app: App) -> None:
     """
     with _connect(app) as notifications:
         found = notifications.list()
-    rows = [[name, one["state"], one["waiting"], one["owner"], one["last_error"] or "-"] for name, one in found.items()]
-    headings = ["Name", "State", "Waiting", "Owner", "Last Error"]
+    rows = [
+        [name, one["state"], one["waiting"], one.get("host", "-"), _name_owner(one), _find_problem(one) or "-"]
+        for name, one in found.items()
+    ]
+    headings = ["Name", "State", "Waiting", "Host", "Owner", "Last Error"]
     app.show(found, lambda: table(headings, rows) if rows else "There are no subscriptions.")
 
 
@@ -145,7 +165,7 @@ def read(app: App, name: str) -> None:
     """
     with _connect(app) as notifications:
         data = notifications.read(name)
-    app.show(data, lambda: pairs({**data, "ca_cert": "set" if data["ca_cert"] else ""}))
+    app.show(data, lambda: _describe(data))
 
 
 @notification.command(cls=Command, context_settings=SETTINGS)
@@ -164,6 +184,23 @@ def test(app: App, name: str) -> int:
         data = notifications.test(name)
     app.show(data, lambda: "Delivered." if data["delivered"] else f"Not delivered: {data['error']}.")
     return 0 if data["delivered"] else EXIT_REMOTE
+
+
+@notification.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name")
+@pass_app
+def skip(app: App, name: str) -> None:
+    """Skip the message that blocks a failing subscription.
+
+    The receiver gets a gap instead, and then the other waiting messages.
+
+    \b
+    Example:
+      holdfast notification skip deploy
+    """
+    with _connect(app) as notifications:
+        notifications.skip(name)
+    app.print_message("The first waiting message is skipped. The receiver gets a gap instead.")
 
 
 @notification.command(cls=Command, context_settings=SETTINGS)
@@ -201,6 +238,31 @@ def delete(app: App, name: str) -> None:
 def _connect(app: App) -> Iterator[Notifications]:
     with app.grpc_client() as client:
         yield Notifications(client)
+
+
+def _read_credentials(app: App, **options: str | None) -> dict[str, str]:
+    """Return the values of the given options, each of which may name a file or standard input."""
+    arguments = tuple(f"{name}={value}" for name, value in options.items() if value is not None)
+    return {name: str(value).strip() for name, value in app.data(arguments).fields.items()}
+
+
+def _name_owner(subscription: Mapping[str, Any]) -> str:
+    return str(subscription.get("owner_name") or subscription["owner"])
+
+
+def _find_problem(subscription: Mapping[str, Any]) -> str:
+    return subscription["last_error"] or ("has warnings: see `read`" if subscription.get("warnings") else "")
+
+
+def _describe(subscription: Mapping[str, Any]) -> str:
+    shown = {
+        **subscription,
+        "types": subscription["types"] or ["*"],
+        "paths": subscription["paths"] or ["*"],
+        "ca_cert": "set" if subscription["ca_cert"] else "",
+    }
+    warnings = [f"Warning: {text}" for text in shown.pop("warnings", ())]
+    return "\n\n".join([pairs(shown), *warnings])
 
 
 def _show_secret(app: App, secret: str) -> None:

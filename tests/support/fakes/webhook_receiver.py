@@ -16,11 +16,12 @@ from holdfast.server.certificates.pki import create_ca, issue_node
 
 @dataclass
 class WebhookReceiver:
-    """answer: returns the status of a response."""
+    """answer: returns the status of a response. headers: those of every response."""
 
     ca_cert: str
     host: str = ""
     answer: Callable[[ReceivedRequest], int] = lambda _: 200
+    headers: dict[str, str] = field(default_factory=dict)
     requests: list[ReceivedRequest] = field(default_factory=list)
     connections: int = 0
 
@@ -30,11 +31,12 @@ class WebhookReceiver:
 
 
 @contextmanager
-def webhook_receiver() -> Iterator[WebhookReceiver]:
+def webhook_receiver(*names: str) -> Iterator[WebhookReceiver]:
+    """names: those of its certificate, besides localhost."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         create_ca(folder, "receiver")
-        files = issue_node(folder, "receiver", ["localhost"])
+        files = issue_node(folder, "receiver", ["localhost", *names])
         with receiver_at(("localhost", 0), folder / "ca.crt", files.cert_file, files.key_file) as receiver:
             yield receiver
 
@@ -56,6 +58,8 @@ def receiver_at(address: tuple[str, int], ca_file: Path, cert_file: Path, key_fi
             self.send_response(receiver.answer(request), "the receiver's own words")
             self.send_header("Location", f"{receiver.url}/moved")
             self.send_header("Content-Length", "0")
+            for name, value in receiver.headers.items():
+                self.send_header(name, value)
             self.end_headers()
 
         def log_message(self, *_: object) -> None:

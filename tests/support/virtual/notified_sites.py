@@ -16,6 +16,7 @@ from support.virtual.simulated_sites import Receiver, Site, create_members, run_
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.notifications import transport
 from holdfast.core.notifications.records import Destinations, Subscription
+from holdfast.core.notifications.retries import Result
 from holdfast.core.outbound.breaker import Breaker
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.pki import PkiEngine
@@ -52,27 +53,27 @@ class Inbox:
         """Every receiver rejects a body that contains one of these."""
         self.stalling: set[bytes] = set()
         """Every receiver hangs at a body that contains one of these."""
-        self.error = transport.TIMED_OUT
-        """The result of an attempt that is not accepted."""
+        self.failure = transport.read_response(500)
+        """The result of an attempt that is not accepted, unless it hangs."""
         self._breakers = defaultdict[tuple[str, str], Breaker](Breaker)
         self._taken = 0
 
     async def exchange(
         self, subscription: Subscription, _allowed: Destinations, headers: Mapping[str, str], body: bytes, wait_s: float
-    ) -> str:
+    ) -> Result:
         hangs = subscription.name in self.hanging or any(text in body for text in self.stalling)
         is_accepted = not (hangs or subscription.name in self.failing or any(text in body for text in self.rejected))
         now_s = asyncio.get_running_loop().time()
         breaker = self._breakers[CLUSTER_NAME.get(), subscription.id]
         if not breaker.admit(now_s):
-            return transport.TIMED_OUT
+            return Result("the breaker is open")
         self.attempts.append(Attempt(CLUSTER_NAME.get(), now_s, subscription.url, headers, body, is_accepted))
         if hangs:
             await asyncio.sleep(wait_s)
             breaker.record_failure(now_s, now_s + wait_s, is_slow=True)
-        else:
-            breaker.record_response(now_s)
-        return "" if is_accepted else self.error
+            return Result(transport.TIMED_OUT, was_sent=True)
+        breaker.record_response(now_s)
+        return transport.read_response(200) if is_accepted else self.failure
 
     async def take(self, after_s: float = 4) -> list[str]:
         """Wait, and return the messages that were accepted since the last call, as "SUBSCRIPTION TYPE SUBJECT"."""

@@ -20,7 +20,7 @@ from support.virtual.notified_sites import (
 )
 from support.virtual.simulated_sites import Site
 
-from holdfast.core.notifications import engine, transport
+from holdfast.core.notifications import engine, receivers, transport
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.server.telemetry.notifications import NotificationCollector
 from holdfast.storage.feature_level import FeatureLevel
@@ -51,10 +51,11 @@ async def test_invalid_settings_are_rejected_without_quoting_the_url(inbox: Inbo
         {"url": f"http://{HOST}/hook-credential"},
         {"url": f"https://user:hook-credential@{HOST}/"},
         {"url": f"{URL} x"},
-        {"url": URL, "types": ["pki/*"]},
+        {"url": URL, "types": ["transit/*"]},
         {"url": URL, "paths": ["secret/"]},
         {"url": URL, "paths": ["a" * 257]},
         {"url": URL, "ca_cert": "nonsense"},
+        *({"url": URL, "authorization": text} for text in (" ", "hook-credential\n", "hook-credential\r\nA: b", "é")),
     ):
         with pytest.raises(InvalidArgument) as raised:
             await site.write(APP, **settings)
@@ -88,7 +89,7 @@ async def test_only_a_rule_that_names_the_path_grants_writes(inbox: Inbox, site:
         for path in (f"{SUBSCRIPTIONS}/new", APP):
             with pytest.raises(PermissionDenied, match="only a wildcard"):
                 await user.write(path, url=URL)
-        for path in (f"{APP}/rotate", f"{APP}/test"):
+        for path in (f"{APP}/rotate", f"{APP}/skip", f"{APP}/test"):
             with pytest.raises(PermissionDenied, match="only a wildcard"):
                 await user.write(path)
     assert await subscribe(await create_user(site, "named", MANAGE + SUBSCRIBE), "new")
@@ -105,7 +106,8 @@ async def test_token_that_cannot_subscribe_cannot_own(inbox: Inbox, site: Site) 
 @notified()
 async def test_url_and_secrets_appear_in_no_response_audit_entry_log_or_metric(inbox: Inbox, site: Site) -> None:
     audit = await site.enable_audit("first")
-    secrets = [await subscribe(site), (await site.write(f"{APP}/rotate"))["signing_secret"]]
+    first = await subscribe(site, authorization="Bearer header-credential")
+    secrets = [first, (await site.write(f"{APP}/rotate"))["signing_secret"]]
     inbox.failing.add("app")
     await put(site, "a")
     await asyncio.sleep(310)
@@ -118,8 +120,58 @@ async def test_url_and_secrets_appear_in_no_response_audit_entry_log_or_metric(i
     text = json.dumps([responses, audit.entries, site.cluster._trace.lines, metrics])
     for shown in ("notification_failed", "not_delivered", "holdfast_notification_backlog", f"{APP}/rotate"):
         assert shown in text
-    for hidden in (HOST, "hook-credential", *(secret.removeprefix("whsec_") for secret in secrets)):
+    assert HOST not in json.dumps([responses[-1], audit.entries, site.cluster._trace.lines, metrics])
+    for hidden in ("hook-credential", "header-credential", *(secret.removeprefix("whsec_") for secret in secrets)):
         assert hidden not in text
+
+
+@notified()
+async def test_read_shows_the_host_and_the_time_of_the_last_change(inbox: Inbox, site: Site) -> None:
+    await subscribe(site)
+    shown = await ask(site, "read", APP)
+    assert (shown["host"], shown["has_authorization"], shown["updated_time"]) == (HOST, False, shown["created_time"])
+    await asyncio.sleep(1)
+    await site.write(f"{APP}/rotate")
+    assert (await ask(site, "read", APP))["updated_time"] > shown["updated_time"]
+
+
+@notified()
+async def test_authorization_is_sent_only_where_it_was_meant_to_go(inbox: Inbox, site: Site) -> None:
+    async def change(caller: Site, **data: str) -> tuple[str | None, bool]:
+        """Return the header that is sent afterwards, and whether the write has warned of its loss."""
+        await owner.write(APP, url=URL, authorization="Bearer a")
+        response = await site.cluster.request("update", APP, data, token=caller.token)
+        await site.write(f"{APP}/test")
+        header = inbox.attempts[-1].headers.get("Authorization")
+        assert (await ask(site, "read", APP))["has_authorization"] == (header is not None)
+        return header, receivers.AUTHORIZATION_DROPPED in response.warnings
+
+    await site.write("sys/notifications/config", allowed_hosts=[HOST, f"{HOST}:8443", "other.test"])
+    owner = await create_user(site, "owner", MANAGE + SUBSCRIBE)
+    other = await create_user(site, "other", MANAGE + SUBSCRIBE)
+    assert await change(other, format="slack") == ("Bearer a", False)
+    assert await change(other, url=URL) == ("Bearer a", False)
+    assert await change(owner, url=f"https://{HOST.upper()}:443/new") == ("Bearer a", False)
+    assert await change(other, url=f"{URL}/new") == (None, True)
+    assert await change(owner, url="https://other.test/") == (None, True)
+    assert await change(owner, url=f"https://{HOST}:8443/") == (None, True)
+    assert await change(other, url="https://other.test/", authorization="Bearer b") == ("Bearer b", False)
+    assert await change(owner, url=URL, authorization="") == (None, False)
+    for value in ("Bearer a", "Bearer b", ""):
+        with pytest.raises(InvalidArgument, match="send url with it"):
+            await change(owner, authorization=value)
+
+
+@notified()
+async def test_only_exact_allowed_hosts_can_be_proxied(inbox: Inbox, site: Site) -> None:
+    config = "sys/notifications/config"
+    await site.write(config, allowed_hosts=[HOST, "*.chat.test"])
+    for host in ("*.chat.test", "other.test", f"{HOST}:8443", f"https://{HOST}"):
+        with pytest.raises(InvalidArgument, match="proxied_hosts"):
+            await site.write(config, proxied_hosts=[host])
+    response = await site.cluster.request("update", config, {"proxied_hosts": [HOST, "A.chat.test"]}, token=site.token)
+    assert ["has no outbound_proxy" in warning for warning in response.warnings] == [True, True]
+    assert (await site.write(config, allowed_hosts=["*.chat.test"]))["proxied_hosts"] == ["a.chat.test"]
 
 
 @notified()

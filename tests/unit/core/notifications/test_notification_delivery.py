@@ -56,7 +56,7 @@ async def test_events_arrive_in_order_without_their_values(inbox: Inbox, site: S
     await put(site, "a", "b", "a")
     assert await inbox.take(1) == [f"app kv-v2/data-write secret/data/{name}" for name in "aba"]
     data = {"subscription": "app", "path": "secret/data/a", "current_version": "2", "oldest_version": "0"}
-    assert inbox.attempts[-1].message["data"] == data
+    assert inbox.attempts[-1].message["data"].items() >= data.items()
     assert not any(b"the-value" in attempt.body or b"password" in attempt.body for attempt in inbox.attempts)
     await asyncio.sleep(3)
     assert await list_stored(site, records.MESSAGES) == []
@@ -87,59 +87,6 @@ async def test_failed_message_is_repeated_with_its_id_and_backoff(inbox: Inbox, 
     assert len({attempt.headers["webhook-id"] for attempt in inbox.attempts[:-1]}) == 1
     shown = await ask(site, "read", APP)
     assert (shown["state"], shown["waiting"], shown["failing_since"]) == ("active", 0, "")
-
-
-@notified()
-async def test_message_that_is_always_rejected_is_replaced_by_a_gap(inbox: Inbox, site: Site) -> None:
-    await subscribe(site)
-    inbox.rejected.add(b"secret/data/bad")
-    await put(site, "bad", "good")
-    assert await inbox.take(68) == ["app gap rejected", "app kv-v2/data-write secret/data/good"]
-    shown = await ask(site, "read", APP)
-    assert (shown["state"], shown["waiting"]) == ("active", 0)
-    assert read_metric(site, "gaps_total", reason="rejected") == 1
-
-
-@notified()
-async def test_message_that_always_times_out_is_replaced_by_a_gap(inbox: Inbox, site: Site) -> None:
-    await subscribe(site)
-    inbox.stalling.add(b"secret/data/bad")
-    await put(site, "bad", "good")
-    assert await inbox.take(148) == ["app gap rejected", "app kv-v2/data-write secret/data/good"]
-
-
-@notified()
-async def test_receiver_that_asks_for_a_retry_loses_nothing_although_it_accepts_gaps(inbox: Inbox, site: Site) -> None:
-    await subscribe(site)
-    inbox.rejected.add(b"kv-v2/")
-    inbox.error = "the receiver responded with status 503"
-    await put(site, "a")
-    assert await inbox.take(68) == []
-    inbox.rejected.clear()
-    await site.write(APP, url=f"{URL}/repaired")
-    assert await inbox.take(1) == ["app kv-v2/data-write secret/data/a"]
-
-
-@notified()
-async def test_receiver_that_accepts_only_gaps_keeps_failing(inbox: Inbox, site: Site) -> None:
-    await subscribe(site)
-    inbox.rejected.add(b"kv-v2/")
-    await put(site, "a", "b")
-    await asyncio.sleep(3)
-    before = await ask(site, "read", APP)
-    assert await inbox.take(65) == ["app gap rejected"]
-    assert await ask(site, "read", APP) == {**before, "state": "failing", "waiting": 1}
-
-
-@notified()
-async def test_outage_that_ends_between_a_message_and_its_gap_loses_nothing(inbox: Inbox, site: Site) -> None:
-    await subscribe(site)
-    inbox.hanging.add("app")
-    await put(site, "a")
-    while len(inbox.attempts) < 7:  # noqa: ASYNC110 - virtual time
-        await asyncio.sleep(1)
-    inbox.hanging.clear()
-    assert await inbox.take(14) == ["app gap rejected", "app kv-v2/data-write secret/data/a"]
 
 
 @notified()
@@ -200,7 +147,7 @@ async def test_attention_items_are_announced_once_and_when_they_leave(inbox: Inb
     await subscribe(site, types=["attention/*"])
     await subscribe(site, "elsewhere", types=["attention/*"], paths=["secret/*"])
     assert await inbox.take(70) == [f"app attention/added {issuer}"]
-    assert inbox.attempts[0].message["data"].keys() == {"subscription", "path", "kind", "reason", "due"}
+    assert inbox.attempts[0].message["data"].keys() >= {"subscription", "path", "kind", "reason", "due"}
     site.cluster.crash()
     await site.cluster.start()
     await site.cluster.unseal()

@@ -1,19 +1,26 @@
 """One attempt, against a real HTTPS receiver on loopback. The Standard Webhooks library judges the signatures."""
 
 import json
+import os
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
 from standardwebhooks import Webhook, WebhookVerificationError
 from support.fakes.webhook_receiver import WebhookReceiver, webhook_receiver
+from support.network.connect_proxy import ConnectProxy, connect_proxy
 
+from holdfast.common.network.errors import LookupFailed, LookupTimedOut
+from holdfast.common.network.resolver import SERVER_NAMES, Resolved
+from holdfast.common.proxy import Proxy, export
 from holdfast.core.notifications import payloads, transport
 from holdfast.core.notifications.destinations import allows_address, allows_url, parse_hosts
 from holdfast.core.notifications.messages import ADDED, AttentionItem, Format, Message
 from holdfast.core.notifications.records import Destinations, Position, Subscription
+from holdfast.core.notifications.retries import Result
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.threads import run_in_thread
@@ -56,9 +63,13 @@ def receiver() -> Iterator[WebhookReceiver]:
 
 async def post(receiver: WebhookReceiver, networks: tuple[str, ...] = LOOPBACK, **changes: Any) -> str:
     subscription = replace(SUBSCRIPTION, **{"url": f"{receiver.url}/hook?a=b", "ca_cert": receiver.ca_cert, **changes})
-    allowed = Destinations(hosts=(receiver.host,), networks=networks)
+    return (await send(subscription, Destinations(hosts=(receiver.host,), networks=networks))).error
+
+
+async def send(subscription: Subscription, allowed: Destinations) -> Result:
     with calling_for(subscription.id, NODE):
-        return await run_in_thread(transport.post, subscription, allowed, message_about("é"), datetime.now(UTC), 30)
+        message = message_about("é")
+        return await run_in_thread(transport.post, subscription, allowed, message, "london", datetime.now(UTC), 30)
 
 
 def verify(receiver: WebhookReceiver, key: bytes) -> Any:
@@ -115,9 +126,72 @@ async def test_certificate_for_another_name_does_not_reveal_the_host(receiver: W
     assert "127.0.0.1" not in str(status)
 
 
+async def test_response_gives_its_status_and_retry_after(receiver: WebhookReceiver) -> None:
+    receiver.answer = lambda _: 429
+    receiver.headers["retry-after"] = "17"
+    subscription = replace(SUBSCRIPTION, url=receiver.url, ca_cert=receiver.ca_cert, authorization="Bearer a")
+    result = await send(subscription, Destinations(hosts=(receiver.host,), networks=LOOPBACK))
+    assert (result.status, result.find_requested_pause_s(NOW)) == (429, 17)
+    assert receiver.requests[0].headers["Authorization"] == "Bearer a"
+
+
+@pytest.mark.parametrize(
+    ("error", "text"), [(LookupTimedOut("no answer"), "name server"), (LookupFailed("no such name"), "be resolved")]
+)
+async def test_failed_lookup_does_not_blame_the_receiver(error: LookupFailed, text: str) -> None:
+    with mock.patch.object(SERVER_NAMES, "resolve", side_effect=error):
+        result = await send(replace(SUBSCRIPTION, url="https://localhost/"), Destinations(hosts=("localhost",)))
+    assert text in result.error
+    assert not result.is_rejection
+
+
+@pytest.fixture
+def proxied() -> Iterator[tuple[WebhookReceiver, ConnectProxy]]:
+    """The node's proxy, and a receiver whose name only that proxy knows."""
+    with webhook_receiver("chat.invalid") as receiver:
+        routes = {"chat.invalid:443": int(receiver.host.rpartition(":")[2])}
+        with connect_proxy(routes) as proxy, mock.patch.dict(os.environ):
+            export(Proxy(proxy.url, no_proxy=("exempt.invalid",)))
+            yield receiver, proxy
+
+
+async def test_marked_host_is_reached_through_the_proxy(proxied: tuple[WebhookReceiver, ConnectProxy]) -> None:
+    receiver, proxy = proxied
+    subscription = replace(SUBSCRIPTION, url="https://Chat.invalid:443/hook", ca_cert=receiver.ca_cert)
+    allowed = Destinations(hosts=("*.invalid",), proxied_hosts=("chat.invalid", "denied.invalid"))
+    assert (await send(subscription, allowed)).error == ""
+    assert verify(receiver, SUBSCRIPTION.key)
+    assert "ca_cert" in (await send(replace(subscription, ca_cert=""), allowed)).error
+    denied = await send(replace(subscription, url="https://denied.invalid/"), allowed)
+    assert "CONNECT with status 403" in denied.error
+    assert not denied.is_rejection
+    assert proxy.targets == ["chat.invalid:443", "chat.invalid:443", "denied.invalid:443"]
+
+
+@pytest.mark.parametrize(
+    ("host", "marked"),
+    [
+        ("chat.invalid", ()),
+        ("a.chat.invalid", ("chat.invalid",)),
+        ("chat.invalid:8443", ("chat.invalid",)),
+        *((host, (host,)) for host in ("exempt.invalid", "localhost", "10.1.2.3", "0xa.1", "[fd00::1]")),
+    ],
+)
+async def test_proxy_is_no_way_around_the_check_of_addresses(
+    proxied: tuple[WebhookReceiver, ConnectProxy], host: str, marked: tuple[str, ...]
+) -> None:
+    with mock.patch.object(SERVER_NAMES, "resolve", return_value=Resolved(["127.0.0.1"])):
+        result = await send(
+            replace(SUBSCRIPTION, url=f"https://{host}/"), Destinations(hosts=(host,), proxied_hosts=marked)
+        )
+    assert (result.error, proxied[1].targets) == (transport.ADDRESS_NOT_ALLOWED, [])
+
+
 def test_names_stay_text_in_a_chat_message() -> None:
     name = "<!channel> @here `*[a](https://b.test)&\n"
-    body = json.loads(payloads.build_body(replace(SUBSCRIPTION, message_format=Format.SLACK), message_about(name)))
+    body = json.loads(
+        payloads.build_body(replace(SUBSCRIPTION, message_format=Format.SLACK), message_about(name), "london")
+    )
     _, shown, rest = body["text"].split("`")
     assert shown == "secret/%3C%21channel%3E%20%40here%20%60%2A%5Ba%5D%28https%3A//b.test%29%26%0A"
     assert rest.startswith(" needs attention (secret, expiring, due ")
