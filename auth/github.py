@@ -44,6 +44,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.holder_credentials import ACCESS_TOKEN
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unreachable
@@ -174,6 +175,10 @@ class GithubMethod:
         for mappings in (_TEAMS, _USERS):
             async for finding in mappings.diagnose(view):
                 yield finding
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return the mapping of a login's user."""
+        return await _USERS.load_account(view, metadata.get("username", "").lower())
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login with the holder's last known teams."""

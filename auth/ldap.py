@@ -72,6 +72,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import LDAP3
@@ -203,6 +204,12 @@ class LdapMethod:
                 unauthenticated=True,
             ),
         )
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return the mapping of a login's user. If the typed name and the directory's each have one, the older."""
+        names = {metadata.get("username", ""), metadata.get(_USER_ENTRY, "")}
+        times = [(await _USER_MAPPINGS.load_account(view, name)).created for name in names]
+        return Account(created=min(filter(None, times), default=None), is_optional=True)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login with the user's last known LDAP groups."""

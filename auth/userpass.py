@@ -41,6 +41,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.internal.accounts import Account, CreationTime
 from holdfast.core.plugin.internal.layout import Layout, Load, ObjectKind, Owner
 from holdfast.proto.errors import InvalidArgument
 
@@ -97,6 +98,7 @@ class _User(Redacted, frozen=True, kw_only=True):
     format: int = _FORMAT
     has_imported_password: bool = False
     """Whether the password is still the one that Vault had, even if a login has replaced its hash."""
+    account_created: CreationTime = msgspec.UNSET
 
 
 _USER_OBJECTS = ObjectKind("user", "users/")
@@ -164,6 +166,10 @@ class UserpassMethod:
         """Report policies that no login can get."""
         return _USERS.diagnose(view)
 
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return a login's user."""
+        return await _USERS.load_account(view, metadata.get("username", ""))
+
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the user's current parameters."""
         name = metadata.get("username", "")
@@ -176,6 +182,8 @@ def _login_of(user: _User, name: str) -> Login:
 
 
 class _Users(Records[_User]):
+    _are_accounts = True
+
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: _User | None
     ) -> RecordWithWarnings[_User]:

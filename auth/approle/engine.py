@@ -38,6 +38,7 @@ from holdfast.auth.common.rejections import LoginRejected, LoginRejectedWithoutG
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import common, contained
+from holdfast.core.plugin.internal.accounts import UNDATED, Account
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EnginePresentation, Format, masked, unmasked
 
@@ -120,6 +121,13 @@ class ApproleMethod:
             if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
                 return role_match[0]
         return ""
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return a login's role."""
+        role = await ROLES.load(view, metadata.get("role_name", ""))
+        if role is None:
+            return Account(created=None)
+        return Account(created=role.account_created or UNDATED, alias=role.role_id)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the role's current parameters."""

@@ -116,6 +116,8 @@ def _role_response(ctx: HandlerContext, role: Role) -> dict[str, Any]:
 
 
 class _Roles(Records[Role]):
+    _are_accounts = True
+
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None
     ) -> RecordWithWarnings[Role]:

@@ -52,6 +52,7 @@ from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.helpers.imported import IMPORTED
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import BOTOCORE, Need
@@ -200,6 +201,10 @@ class AwsMethod:
             ),
         )
         return with_effects(paths, _EFFECTS)
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return a login's role."""
+        return await _ROLES.load_account(view, metadata.get("role", ""))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login: check its recorded identity and role tag against the current role."""

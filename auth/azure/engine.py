@@ -41,6 +41,7 @@ from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, p
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -166,6 +167,10 @@ class AzureMethod:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced."""
         return await ROTATION.delete_retired(context, view)
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return a login's role."""
+        return await _ROLES.load_account(view, metadata.get("role", ""))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""

@@ -43,6 +43,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -126,6 +127,10 @@ class CertMethod:
                     bindings.chain_to(bindings.read(role.certificate, "certificate"), presented, ctx.now)
                     return name
         return ""
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return a login's role."""
+        return await _ROLES.load_account(view, metadata.get("cert_name", ""))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login without its certificate. Any change of the role's constraints therefore rejects it."""

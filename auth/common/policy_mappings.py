@@ -20,6 +20,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import root_risks
+from holdfast.core.plugin.internal.accounts import Account, CreationTime
 from holdfast.core.plugin.internal.replicas import lacks_primary
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find
@@ -44,6 +45,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     """The policies as a client wrote them in the parameter `value`."""
     is_null: bool = False
     """Whether a client wrote null to `value`, which Vault then returns."""
+    account_created: CreationTime = msgspec.UNSET
+    """Only in a user's mapping."""
 
 
 def requested_name(ctx: HandlerContext) -> str:
@@ -121,6 +124,10 @@ class Entries(Records[Entry]):
         super().__init__(
             Entry, kind, fields, path=path or kind, singular=kind.removesuffix("s"), plural=kind, about=about
         )
+        self._are_accounts = kind == "users"
+
+    async def load_account(self, view: StorageView, name: str) -> Account:
+        return Account(created=(await super().load_account(view, name)).created, is_optional=True)
 
     async def build_record(
         self,

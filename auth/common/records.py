@@ -9,10 +9,20 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from holdfast.common import insecure
-from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import (
+    FeatureLevel,
+    Field,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+)
 from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
+from holdfast.core.plugin.internal.accounts import UNDATED, Account, CreationTime
 from holdfast.core.plugin.internal.labels import label_of
 from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.presentation import Capture, Presentation, Reference
@@ -40,6 +50,9 @@ class Records(ABC, Generic[T]):
 
     _resets: Sequence[str] = ()
     """The parameters that a write in Vault mode resets if it omits them."""
+
+    _are_accounts = False
+    """Whether the records are users or roles, which have the field `account_created`."""
 
     def __init__(
         self,
@@ -131,6 +144,11 @@ class Records(ABC, Generic[T]):
         except InvalidArgument:
             return None
 
+    async def load_account(self, view: StorageView, name: str) -> Account:
+        """Return what identifies a user or a role, for the hook `account_of_login`."""
+        record = await self.load(view, name)
+        return Account(created=None if record is None else _creation_time(record) or UNDATED)
+
     async def names(self, view: StorageView, limit: int | None = None) -> Sequence[str]:
         """The names in alphabetical order: all of them, or an arbitrary `limit`."""
         if limit is None:
@@ -166,6 +184,9 @@ class Records(ABC, Generic[T]):
             raise FailedPrecondition(f"the limit of {self._count_max} {self._plural} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
         await require_levels(view, record)
+        if self._are_accounts and await view.feature_level() >= FeatureLevel.V0_9:
+            created = ctx.now if before is None else _creation_time(before)
+            record = msgspec.structs.replace(record, account_created=created)
         warnings = (*warnings, *insecure.accept(self.grant_risks(record)))
         self.put(view, name, record)
         return Response(warnings=warnings, status=200 if ctx.like_vault and self.warns_in_vault(record) else 0)
@@ -179,3 +200,8 @@ class Records(ABC, Generic[T]):
             view.delete(f"{self.folder}/{self.named(ctx)}")
             await self.delete_dependents(ctx, view, record)
         return Response()
+
+
+def _creation_time(record: Any) -> CreationTime:
+    created: CreationTime = record.account_created
+    return created

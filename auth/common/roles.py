@@ -34,6 +34,7 @@ from holdfast.core.plugin.fields import coerce_text
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.internal.accounts import CreationTime
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -93,6 +94,7 @@ class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     params: TokenParams = TokenParams()
+    account_created: CreationTime = msgspec.UNSET
 
     def risks(self) -> Sequence[insecure.Risk]:
         """Return the role's insecure settings (`common/insecure.py`)."""
@@ -112,6 +114,8 @@ class Roles(Records[T]):
     gated: parameters that releases before 0.3.0 would not enforce. Setting one requires that feature level.
     resets: parameters that a write in Vault mode sets to their defaults if it omits them.
     """
+
+    _are_accounts = True
 
     def __init__(
         self,

@@ -50,6 +50,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.probes import Probe
@@ -209,6 +210,10 @@ class JwtMethod:
             except LoginRejected:
                 return ""
         return str(ctx.data.get("role") or (await _config(view)).default_role)
+
+    async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
+        """Return a login's role."""
+        return await _ROLES.load_account(view, metadata.get("role", ""))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""

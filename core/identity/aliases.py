@@ -12,7 +12,17 @@ from holdfast.core.identity.context import alias_mounts, delete_site_records, di
 from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
-from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin import (
+    FeatureLevel,
+    Field,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -97,7 +107,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     changes: dict[str, Any] = {"updated": ctx.now}
     if name:
         changes["name"] = name
-    if name not in ("", alias.name) or accessor not in ("", alias.mount_accessor):  # it may now be another person's
+    is_renamed = name not in ("", alias.name) or accessor not in ("", alias.mount_accessor)
+    if is_renamed:  # it may now be another person's
         changes["claimed_name"] = msgspec.UNSET
     if existing is None or accessor not in ("", alias.mount_accessor):
         changes |= {"mount_accessor": accessor, "site": entities.site.id if entities.site else msgspec.UNSET}
@@ -115,6 +126,9 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     is_unchanged = existing is not None and msgspec.structs.replace(existing, updated=ctx.now) == alias
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
         return Response()
+    is_reassigned = is_renamed or owner is None or canonical_id not in ("", owner.id, *owner.merged)
+    if is_reassigned and await view.feature_level() >= FeatureLevel.V0_9:
+        alias = msgspec.structs.replace(alias, assigned=ctx.now)
     entity = await _put(ctx, entities, owner, alias, canonical_id)
     if existing is not None and existing.site != alias.site:
         await delete_site_records(ctx, view, [existing])

@@ -71,6 +71,7 @@ async def entity_of_login(
             metadata=dict(metadata),
             custom_metadata=dict(custom_metadata or {}),
             site=site.id if site else msgspec.UNSET,
+            assigned=now if await view.feature_level() >= FeatureLevel.V0_9 else msgspec.UNSET,
         )
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:

@@ -59,6 +59,11 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     """The ID of the cluster that created the alias, if its mount has `local_aliases` (`sites.py`)."""
     claimed_name: str | msgspec.UnsetType = msgspec.UNSET
     """The last `Login.claimed_name`, for display only (`names.py`). Stored from feature level 8."""
+    assigned: datetime | msgspec.UnsetType = msgspec.UNSET
+    """When an entity's alias was created, or a client last gave it another name, mount or entity. Stored from level 8.
+
+    A merge does not count. Notifications compare it, so that a reversed change does not revive a subscription.
+    """
 
     def __repr__(self) -> str:
         return f"<Alias {self.id}>"

@@ -2,28 +2,78 @@
 
 A subscription outlives its owner's token only if that token came directly from a login, and the auth method can confirm
 the login from its own storage (`login_now`). Every other subscription needs the token to be valid.
+
+A loss is final because it cannot be undone in storage, not because someone noticed it: a user, a role or an alias that
+is created again, or moved back, has a new time, and the subscription has the old one.
 """
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Mapping
 from datetime import datetime
+from typing import NamedTuple
 
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from holdfast.core.identity.provisional import find_entity
+from holdfast.core.identity.records import Alias
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import find_mount_table, mount_table
+from holdfast.core.mounts.table import Mount, find_mount_table, mount_table
 from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.records import Subscription
-from holdfast.core.plugin import Engine
+from holdfast.core.plugin import Engine, FeatureLevel
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers import holder_credentials
 from holdfast.core.plugin.helpers.imported import IMPORTED
+from holdfast.core.plugin.internal.accounts import UNDATED, Account
 from holdfast.core.plugin.internal.context import Caller
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.tokens import global_store, store
+from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.revoked_prefixes import is_below
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.transaction import Transaction
+
+UNCONFIRMED = "permission denied: the token's user, role or alias was deleted or has changed: log in again"
+
+_NO_ACCOUNT = Account(created=None, is_optional=True)
+
+
+class Loss(enum.Enum):
+    """Why an owner gets no messages."""
+
+    TOKEN = "the owner's token has expired or was revoked"  # noqa: S105
+    AUTH_METHOD = "the owner's auth method was disabled"
+    ACCOUNT = "the owner's user or role was deleted"
+    ALIAS = "the owner's entity or alias was deleted, or the alias was moved or renamed"
+    LOGIN = "the owner's login would now be rejected, lack a policy or get another entity"
+    RIGHTS = (
+        "the owner may see none of the selected types. Check its policies, its entity, the network rules and the"
+        " namespace's lock"
+    )
+
+    @property
+    def is_final(self) -> bool:
+        """Whether only a new owner can end it."""
+        return self not in (Loss.LOGIN, Loss.RIGHTS)
+
+    @property
+    def text(self) -> str:
+        """What happened, and what to do."""
+        if self.is_final:
+            return f"messages have ended: {self.value}. Delete the subscription, or set the URL to become its owner"
+        return f"messages are suspended: {self.value}. Restore its access, or set the URL to become the owner"
+
+
+class Confirmation(NamedTuple):
+    """An owner whose login and token still count."""
+
+    gained_policies: frozenset[str]
+    """Those that a login would now have besides the token's."""
+    expires: datetime
 
 
 class OwnerLogins:
@@ -33,7 +83,10 @@ class OwnerLogins:
         self._methods = hooks_by_type(methods)
 
     async def find(self, txn: Transaction, caller: Caller) -> OwnerLogin | None:
-        """Return the login that issued the caller's token or an ancestor, if its auth method can confirm it."""
+        """Return the login that issued the caller's token or an ancestor, if its auth method can confirm it.
+
+        Raises PermissionDenied if its user or role is newer than the token, and so is another one.
+        """
         ancestors = await store.load_ancestors(txn.view(store.tokens_prefix(caller.scope)), caller.token)
         table = await find_mount_table(txn, caller.scope)
         for entry in (caller.token, *ancestors):
@@ -41,29 +94,60 @@ class OwnerLogins:
                 continue
             if self._methods.get(mount.type, NO_HOOKS).login_now is None:
                 return None
-            facts = {key: value for key, value in entry.renewal_data.items() if key not in holder_credentials.KEYS}
-            return OwnerLogin(
-                mount_uuid=mount.uuid,
-                metadata={**entry.metadata, **facts},
-                policies=tuple(policy for policy in entry.policies if policy != DEFAULT_POLICY),
-                is_direct=entry is caller.token and IMPORTED not in facts,
-            )
+            return await self._describe(txn, caller, entry, mount)
         return None
 
     async def confirm(
         self, txn: Transaction, scope: Scope, subscription: Subscription, now: datetime
-    ) -> frozenset[str] | None:
-        """Return the policies that the owner's login has gained, or None if the owner has lost access.
-
-        scope: the namespace of the owner's token.
-        """
-        if subscription.needs_token and not await _is_valid(txn, scope, subscription.owner.accessor, now):
-            return None
+    ) -> Confirmation | Loss:
+        """Decide on the current state. scope: the namespace of the owner's token."""
+        owner = subscription.owner
+        expires = await _find_expiry(txn, scope, owner.accessor, now) if subscription.needs_token else store.NEVER
+        if expires is None:
+            return Loss.TOKEN
         if (login := subscription.login) is None:
-            return frozenset()
+            return Confirmation(frozenset(), expires)
         table = await find_mount_table(txn, scope)
         if table is None or (mount := table.by_uuid.get(login.mount_uuid)) is None:
-            return None
+            return Loss.AUTH_METHOD
+        account = await self._load_account(txn, scope, mount, login)
+        if _is_replaced(account, login):
+            return Loss.ACCOUNT
+        if login.is_direct:
+            alias = await _find_alias(txn, scope, owner.entity_id, mount)
+            if alias is None or alias.assigned != login.alias_assigned:
+                return Loss.ALIAS
+            if account.alias and account.alias.lower() != alias.name.lower():
+                return Loss.LOGIN
+        gained = await self._find_gained_policies(txn, scope, mount, login, owner.remote_address)
+        return Loss.LOGIN if gained is None else Confirmation(gained, expires)
+
+    async def _describe(self, txn: Transaction, caller: Caller, entry: TokenEntry, mount: Mount) -> OwnerLogin:
+        facts = {key: value for key, value in entry.renewal_data.items() if key not in holder_credentials.KEYS}
+        login = OwnerLogin(
+            mount_uuid=mount.uuid,
+            metadata={**entry.metadata, **facts},
+            policies=tuple(policy for policy in entry.policies if policy != DEFAULT_POLICY),
+            is_direct=entry is caller.token and IMPORTED not in facts,
+        )
+        if await txn.feature_level() < FeatureLevel.V0_9:
+            return login
+        account = await self._load_account(txn, caller.scope, mount, login)
+        if account.created is not None and account.created > entry.created:
+            raise PermissionDenied(UNCONFIRMED)
+        alias = await _find_alias(txn, caller.scope, caller.entity_id, mount) if login.is_direct else None
+        return replace(
+            login, account_created=account.created or UNSET, alias_assigned=alias.assigned if alias else UNSET
+        )
+
+    async def _load_account(self, txn: Transaction, scope: Scope, mount: Mount, login: OwnerLogin) -> Account:
+        load = self._methods.get(mount.type, NO_HOOKS).account_of_login
+        return _NO_ACCOUNT if load is None else await load(login.metadata, txn.view(mount.records(scope)))
+
+    async def _find_gained_policies(
+        self, txn: Transaction, scope: Scope, mount: Mount, login: OwnerLogin, address: str
+    ) -> frozenset[str] | None:
+        """Return None if the login would be rejected, or lack one of its policies."""
         if (login_now := self._methods.get(mount.type, NO_HOOKS).login_now) is None:
             return None
         try:
@@ -72,12 +156,26 @@ class OwnerLogins:
             return None
         if current is None or not set(current.policies).issuperset(login.policies):
             return None
-        if login.is_direct and not contained(subscription.owner.remote_address, current.bound_cidrs):
+        if login.is_direct and not contained(address, current.bound_cidrs):
             return None
         return frozenset(current.policies) - {*login.policies, DEFAULT_POLICY}
 
 
-async def _is_valid(txn: Transaction, scope: Scope, accessor: str, now: datetime) -> bool:
+def _is_replaced(account: Account, login: OwnerLogin) -> bool:
+    """Return whether a login's user or role was deleted, whether or not another has its name now."""
+    if login.account_created is not UNSET:
+        return account.created != login.account_created
+    return not account.is_optional and account.created != UNDATED
+
+
+async def _find_alias(txn: Transaction, scope: Scope, entity_id: str, mount: Mount) -> Alias | None:
+    entity = await find_entity(txn, scope, entity_id)
+    return next((one for one in (entity.aliases if entity else ()) if one.mount_accessor == mount.accessor), None)
+
+
+async def _find_expiry(txn: Transaction, scope: Scope, accessor: str, now: datetime) -> datetime | None:
+    """Return when a token or an ancestor expires, or None if it is not valid."""
     view = await global_store.find_store(txn, scope, accessor)
     mounted = (await mount_table(txn, scope)).auth_uuids
-    return await store.by_accessor(view, accessor, now=now, mounted=mounted) is not None
+    token = await store.by_accessor(view, accessor, now=now, mounted=mounted)
+    return None if token is None else await store.effective_expiration(view, token.entry, mounted)

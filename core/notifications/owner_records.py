@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
+from msgspec import UNSET, UnsetType
+
 from holdfast.storage.redacted import Redacted
 
 
@@ -14,3 +18,7 @@ class OwnerLogin(Redacted, frozen=True, kw_only=True):
     policies: tuple[str, ...]
     is_direct: bool = False
     """Whether it issued the owner's token itself, and not an ancestor. Vault's logins record too little to count."""
+    account_created: datetime | UnsetType = UNSET
+    """`Account.created` of its user or role. Unset if it had none, and below feature level 8, where none has a time."""
+    alias_assigned: datetime | UnsetType = UNSET
+    """`Alias.assigned` of the alias through which a direct login got its entity."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from holdfast.core.notifications.filters import selects_type
+from holdfast.core.notifications.logins import UNCONFIRMED, Loss
 from holdfast.core.notifications.messages import ITEM_TYPES
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.rights import OwnerRights
@@ -22,13 +23,6 @@ ENDS_WITH_TOKEN = (
     " built-in auth method, such as AppRole"
 )
 
-SEES_NO_SECRET = (
-    "no change of a secret is sent until the owner's policies allow it. They need read on sys/events/subscribe/kv*,"  # noqa: S105
-    ' and on the secrets the capabilities list and subscribe, with subscribe_event_types = ["*"]'
-)
-
-_UNCONFIRMED = "permission denied: the token's user or role was deleted or has changed: log in again"
-
 
 class Ownership:
     """rights: returns the notifier's."""
@@ -42,17 +36,14 @@ class Ownership:
         await self._check_owner(ctx, subscription)
         logins = self._rights().logins
         subscription = replace(subscription, owner=requester_of(ctx), login=await logins.find(tree, ctx.caller))
-        if await logins.confirm(tree, ctx.caller.scope, subscription, ctx.now) is None:
-            raise PermissionDenied(_UNCONFIRMED)
+        if isinstance(await logins.confirm(tree, ctx.caller.scope, subscription, ctx.now), Loss):
+            raise PermissionDenied(UNCONFIRMED)
         return subscription
 
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
         """Return why messages may not be sent."""
-        warnings = [ENDS_WITH_TOKEN] if subscription.needs_token else []
-        selects_events = any(selects_type(subscription, one) for one in self._event_types)
-        if selects_events and not await self._rights().sees_any_secret(subscription):
-            warnings.append(SEES_NO_SECRET)
-        return tuple(warnings)
+        warnings = await self._rights().list_warnings(subscription)
+        return (ENDS_WITH_TOKEN, *warnings) if subscription.needs_token else warnings
 
     async def _check_owner(self, ctx: HandlerContext, subscription: Subscription) -> None:
         if ctx.caller.token.num_uses:

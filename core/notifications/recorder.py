@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Applied, Transition
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.notifications.access_changes import AccessChanges
 from holdfast.core.notifications.chat import assign_recipients
 from holdfast.core.notifications.filters import may_select_below, selects_event, selects_type
 from holdfast.core.notifications.messages import GapReason, Message
@@ -57,6 +58,7 @@ class Recorder:
         self._tail = tail
         self._outbox = outbox
         self._on_change = on_change
+        self._access_changes = AccessChanges(services, outbox, on_change)
         self._position = Position(history_id="", restore_id=b"", index=0)
         self._stored_index = 0
         self._has_advanced = False
@@ -85,6 +87,7 @@ class Recorder:
     async def record(self) -> bool:
         """Queue the messages of the next writes, and return whether more are ready."""
         await self._bridge()
+        await self._access_changes.check_all(self.subscriptions)
         written = 0
         for apply in self._tail.list_after(self._position.index):
             if written >= _WRITES_PER_STEP:
@@ -102,7 +105,7 @@ class Recorder:
             return
         if not (self.subscriptions or self._outbox.has_changes or await self._services.transaction().probe(POSITION)):
             return  # no subscription can be read, and each write would wake the job for another
-        unstored = self._outbox.list_unstored()
+        unstored = self._outbox.list_unstored(with_counts=is_due or is_forced)
         # The position follows the messages that it covers, and a gap precedes the deletion of those that it replaces.
         puts = [(path, record) for path, record in unstored.writes.items() if record is not None]
         deletes = [(path, None) for path, record in unstored.writes.items() if record is None]
@@ -110,7 +113,8 @@ class Recorder:
         self._outbox.mark_stored(unstored)
         self._stored_index = self._position.index
         self._has_advanced = False
-        self._stored_s = now_s
+        if is_due or is_forced:
+            self._stored_s = now_s
         self._tail.trim(self._stored_index)
 
     async def _load(self, txn: Transaction, here: Position) -> Position:
@@ -203,7 +207,13 @@ class Recorder:
 
     async def _select_recipients(self, event: Event) -> list[Subscription]:
         candidates = [one for one in self.subscriptions.values() if selects_event(one, event)]
-        return await _select(candidates, lambda one: self._services.rights.sees_event(one, event))
+        return await _select(candidates, partial(self._sees_event, event))
+
+    async def _sees_event(self, event: Event, subscription: Subscription) -> bool:
+        access, is_allowed = await self._services.rights.decide_event(subscription, event)
+        if not is_allowed:  # the access may return before the next step looks
+            await self._access_changes.note(subscription, access)
+        return is_allowed
 
     async def _record_gap(self, gap: Gap) -> None:
         if not gap.mount_path:

@@ -2,145 +2,169 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, TypeVar
-
-from msgspec.structs import replace
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NamedTuple, TypeVar
 
 from holdfast.core.attention.visibility import Visibility
-from holdfast.core.identity import with_identity
-from holdfast.core.notifications.filters import selects_attention, selects_type
-from holdfast.core.notifications.logins import OwnerLogins
+from holdfast.core.notifications.coverage import Coverage
+from holdfast.core.notifications.logins import Loss, OwnerLogins
 from holdfast.core.notifications.messages import AttentionItem, Message
+from holdfast.core.notifications.owner_access import ATTENTION_ROUTE, DENIALS, OwnerAccess, OwnerAdmission
+from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.records import Subscription
-from holdfast.core.pipeline.call import Admitted, Call, CallKind
+from holdfast.core.notifications.watched_reads import WatchedReads
 from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
-from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.patterns import overlaps
-from holdfast.core.reads.subscription_authorization import EventGuard
-from holdfast.core.request import Operation, Request
 from holdfast.core.watch.events import Event
-from holdfast.core.watch.subscription import EVENTS_MOUNT
-from holdfast.core.watch.subscription import Subscription as Stream
-from holdfast.proto.errors import NamespaceLocked, NotFound, PermissionDenied
+from holdfast.proto.errors import Conflict
+from holdfast.storage.cache import CachedValue
+from holdfast.storage.inconsistency import TornRead
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
 
-_ATTENTION = "sys/attention"
+NOT_ENTITLED = Loss.RIGHTS.text
+
+_ATTEMPTS_MAX = 10
+
+_ACCESS_BYTES = 8000
+_PATTERN_BYTES = 400
+"""The approximate size of an `OwnerAccess`, and what each of the owner's rules adds."""
 
 
-@dataclass(frozen=True, eq=False, repr=False)
+class _Derived(NamedTuple):
+    login: OwnerLogin | None
+    access: OwnerAccess
+
+
 class OwnerRights:
-    """Each method raises Unavailable, Conflict or Inconsistent if it cannot decide."""
+    """Each method raises Unavailable, Conflict or Inconsistent if it cannot decide.
 
-    requests: ScheduledRequests
-    logins: OwnerLogins
-    event_types: Sequence[str]
+    An owner's access stays in the node's cache until a record that it was derived from changes, or until it expires.
+    The cache learns of a write before any request can, so a loss of access stops the next message.
+    """
+
+    def __init__(self, requests: ScheduledRequests, logins: OwnerLogins, event_types: Sequence[str]) -> None:
+        self.requests = requests
+        self.logins = logins
+        self._admission = OwnerAdmission(requests, logins, event_types)
+        self._committer = requests.intake.committer
+
+    async def find_access(self, subscription: Subscription) -> OwnerAccess:
+        """Return what the owner may receive now."""
+        access: OwnerAccess = (await self._find(subscription)).value.access
+        return access
 
     async def allows(self, subscription: Subscription, message: Message) -> bool:
         """Return whether a message may be sent."""
         if message.event is not None:
-            return await self.sees_event(subscription, message.event)
+            return (await self.decide_event(subscription, message.event))[1]
         if message.item is not None:
             return bool(await self.select_visible(subscription, [message.item]))
         return await self.sees_any_type(subscription)
 
-    async def sees_event(self, subscription: Subscription, event: Event) -> bool:
-        """Return whether a subscriber with the owner's rights would receive an event."""
-        return await self._ask_stream(subscription, event.type, lambda stream: stream.allows(event))
+    async def decide_event(self, subscription: Subscription, event: Event) -> tuple[OwnerAccess, bool]:
+        """Return the owner's access, and whether a subscriber with it would receive an event."""
+
+        async def decide(access: OwnerAccess) -> tuple[OwnerAccess, bool]:
+            if event.type not in access.event_types:
+                return access, False
+            try:
+                return access, all([await guard.allows(event) for guard in access.guards])
+            except DENIALS:
+                return access, False
+
+        return await self._ask(subscription, decide)
 
     async def sees_events_below(self, subscription: Subscription, prefix: str) -> bool:
         """Return whether the owner may receive any selected event of a mount or a namespace."""
-        return await self._has_rule(subscription, lambda pattern: overlaps(pattern, prefix))
-
-    async def sees_any_secret(self, subscription: Subscription) -> bool:
-        """Return whether the owner may receive a selected event on any path."""
-        return await self._has_rule(subscription, lambda _pattern: True)
+        access = await self.find_access(subscription)
+        return bool(access.event_types) and any(overlaps(pattern, prefix) for pattern in access.granting_patterns)
 
     async def sees_any_type(self, subscription: Subscription) -> bool:
         """Return whether the owner may use the route of at least one selected type."""
-        if selects_attention(subscription) and await self._ask(subscription, _ATTENTION, {}, _confirm):
+        return (await self.find_access(subscription)).loss is None
+
+    async def explain_loss(self, subscription: Subscription) -> str:
+        """Return why the owner may see none of the selected types, or ""."""
+        loss = (await self.find_access(subscription)).loss
+        return "" if loss is None else loss.text
+
+    async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
+        """Return why the owner would get nothing, or nothing that one of the filters selects."""
+
+        async def explain(access: OwnerAccess) -> tuple[str, ...]:
+            if access.loss is not None:
+                return (access.loss.text,)
+            return tuple(await self._read(lambda txn: Coverage(txn, subscription, access).list_warnings()))
+
+        return await self._ask(subscription, explain)
+
+    async def differ(self, subscription: Subscription, earlier: OwnerAccess, later: OwnerAccess) -> bool:
+        """Return whether the owner may get other selected messages with one access than with another."""
+        try:
+            return await self._read(lambda txn: Coverage(txn, subscription, later).differs_from(earlier))
+        except TornRead:
             return True
-        for event_type in self.event_types:
-            if selects_type(subscription, event_type) and await self._ask_stream(subscription, event_type, _confirm):
-                return True
-        return False
 
     async def select_visible(self, subscription: Subscription, items: Sequence[AttentionItem]) -> list[AttentionItem]:
         """Return the items that the owner's `sys/attention` would show."""
 
-        async def select(admitted: Admitted) -> list[AttentionItem]:
-            visibility = Visibility(admitted.context, admitted.target.txn)
-            return [item for item in items if await visibility.shows(item.base, item.subject)]
-
-        answers = await self._ask(subscription, _ATTENTION, {}, select)
-        return [item for item in answers[0] if item in answers[-1]] if answers else []
-
-    async def _has_rule(self, subscription: Subscription, accepts: Callable[[str], bool]) -> bool:
-        """accepts: selects among the patterns of the rules that grant `subscribe`."""
-
-        async def reaches(stream: Stream) -> bool:
-            return any(map(accepts, stream.patterns))
-
-        for event_type in self.event_types:
-            if selects_type(subscription, event_type) and await self._ask_stream(subscription, event_type, reaches):
-                return True
-        return False
-
-    async def _ask_stream(
-        self, subscription: Subscription, event_type: str, question: Callable[[Stream], Awaitable[bool]]
-    ) -> bool:
-        async def ask(admitted: Admitted) -> bool:
-            committer = self.requests.intake.committer
-            guard = EventGuard(self.requests.admission, committer, admitted.token, lambda: admitted.target)
-            return await question(await guard.subscribe(admitted))
-
-        answers = await self._ask(subscription, f"{EVENTS_MOUNT}subscribe/{event_type}", {"json": True}, ask)
-        return bool(answers) and all(answers)
-
-    async def _ask(
-        self,
-        subscription: Subscription,
-        path: str,
-        data: Mapping[str, Any],
-        question: Callable[[Admitted], Awaitable[T]],
-    ) -> list[T]:
-        """Admit a read as the owner, and answer a question on the same state. There is no answer if it is denied.
-
-        A second answer includes the policies that the owner's login has gained, because they may deny something.
-        """
-        intake = self.requests.intake
-        admission = self.requests.admission
-        request = Request(
-            operation=Operation.READ,
-            namespace=subscription.namespace,
-            path=path,
-            data=dict(data),
-            remote_address=subscription.owner.remote_address,
-        )
-
-        async def evaluate(call: Call, txn: Transaction) -> list[T]:
-            target = await admission.locate(call, txn)
-            place = target.namespace_path
-            if place.missing or place.scope.uuid != subscription.namespace_uuid:
+        async def select(access: OwnerAccess, txn: Transaction) -> list[AttentionItem]:
+            tokens = [guard.token for guard in access.guards]
+            reads = await self._admission.admit(txn, subscription, tokens, ATTENTION_ROUTE)
+            visible = list(items) if reads else []
+            try:
+                for admitted in reads:
+                    visibility = Visibility(admitted.context, txn)
+                    visible = [item for item in visible if await visibility.shows(item.base, item.subject)]
+            except DENIALS:
                 return []
-            owner = subscription.owner
-            tokens = [await self.requests.assume(txn, owner, place.scope)]
-            gained = await self.logins.confirm(txn, tokens[0].scope, subscription, admission.runtime.now())
-            if gained is None:
-                return []
-            if gained:
-                extended = replace(owner, policies=tuple(sorted({*owner.policies, *gained})))
-                tokens.append(await self.requests.assume(txn, extended, place.scope))
-            return [await question(await admission.route(target, await with_identity(txn, one))) for one in tokens]
+            return visible
 
-        try:
-            return await intake.committer.current(intake.accept(request, kind=CallKind.DELEGATED), evaluate)
-        except (PermissionDenied, NeedsAuthorization, NamespaceLocked, NotFound):
-            return []
+        return await self._ask(subscription, lambda access: self._read(lambda txn: select(access, txn)))
 
+    async def _read(self, work: Callable[[Transaction], Awaitable[T]]) -> T:
+        """Run work on one state. Raises TornRead."""
+        txn = self._committer.transaction()
+        result = await self._committer.checked(txn, work(txn))
+        if not await txn.unchanged():
+            raise TornRead
+        return result
 
-async def _confirm(_admitted: object) -> bool:
-    return True
+    async def _ask(self, subscription: Subscription, question: Callable[[OwnerAccess], Awaitable[T]]) -> T:
+        """Answer a question with an access that is still the owner's afterwards."""
+        cache = self._committer.cache
+        for _ in range(_ATTEMPTS_MAX):
+            kept = await self._find(subscription)
+            applies = cache.applies
+            try:
+                answer = await question(kept.value.access)
+            except TornRead:
+                continue
+            if cache.applies == applies or kept.is_valid:
+                return answer
+        raise Conflict("the owner's access kept changing while it was being checked: retry the request")
+
+    async def _find(self, subscription: Subscription) -> CachedValue:
+        """Return a `_Derived` that is valid now."""
+        committer = self._committer
+        name = (_Derived, subscription.id, subscription.owner, subscription.types)
+        kept = committer.cache.find(name)
+        now = committer.runtime.now()
+        if kept is not None and kept.value.login == subscription.login and now < kept.value.access.expires:
+            return kept
+        for _ in range(_ATTEMPTS_MAX):
+            reads = WatchedReads(committer.consensus, committer.cache)
+            txn = Transaction(reads, committer.gate(), committer.cache)
+            try:
+                access = await committer.checked(txn, self._admission.derive(txn, subscription))
+            except TornRead:
+                continue
+            if (watches := reads.list_watches(txn)) is not None:
+                size_bytes = _ACCESS_BYTES + _PATTERN_BYTES * len(access.reaching_patterns)
+                kept = CachedValue(_Derived(subscription.login, access), watches, size_bytes)
+                if not txn.listed:  # a plugin's `login_now` may list
+                    committer.cache.keep(name, kept)
+                return kept
+        raise Conflict("the owner's access kept changing while it was being read: retry the request")

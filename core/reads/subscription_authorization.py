@@ -43,7 +43,7 @@ class EventGuard:
             patterns = ["*"]
         prefix = self.token.scope.path
         return Subscription(
-            selection=selection, patterns=frozenset(prefix + pattern for pattern in patterns), allows=self._allows
+            selection=selection, patterns=frozenset(prefix + pattern for pattern in patterns), allows=self.allows
         )
 
     async def _find_patterns(self, admitted: Admitted) -> list[str] | None:
@@ -56,7 +56,8 @@ class EventGuard:
         acl = await policies.acl(admitted.target.txn, token.scope, token.policies, subject)
         return await policies.ask(acl, _list_subscribed, acl)
 
-    async def _allows(self, event: Event) -> bool:
+    async def allows(self, event: Event) -> bool:
+        """Decide on the current state whether the token may receive an event."""
         target = self.new_target()
         return await self.committer.checked(target.txn, self._decide(target, event))
 

@@ -14,6 +14,7 @@ from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.internal.creations import Creations
 from holdfast.core.plugin.internal.inventory import NO_INVENTORY, Inventory
@@ -57,6 +58,8 @@ class Hooks:
     variant: Callable[[_Options], Engine] | None = None
     login_now: Callable[[_Metadata, StorageView], _Async[Login | None]] | None = None
     login_of_holder: Callable[[HandlerContext, _Metadata, StorageView], _Async[Login | None]] | None = None
+    account_of_login: Callable[[_Metadata, StorageView], _Async[Account]] | None = None
+    """See `accounts.py`."""
     login_role: Callable[[HandlerContext, StorageView], _Async[str]] | None = None
     authorities: Callable[[StorageView], _Async[Sequence[str]]] | None = None
 

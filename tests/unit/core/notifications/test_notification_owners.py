@@ -33,9 +33,10 @@ from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.common.ldap_search import Person
-from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN, SEES_NO_SECRET
+from holdfast.core.notifications.coverage import SEES_NO_SECRET
+from holdfast.core.notifications.logins import Loss
+from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN
 from holdfast.core.notifications.records import subscription_path
-from holdfast.core.notifications.senders import NOT_ENTITLED
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.proto.errors import HoldfastError, PermissionDenied
@@ -150,7 +151,7 @@ async def test_orphan_tokens_messages_stop_at_its_revocation(inbox: Inbox, site:
     await site.write("auth/token/revoke", token=owner.token)
     assert not await is_sent(inbox, site)
     assert await inbox.take(65) == []
-    assert (await ask(site, "read", APP))["last_error"] == NOT_ENTITLED
+    assert (await ask(site, "read", APP))["last_error"] == Loss.TOKEN.text
     await site.write(APP, url=URL)
     assert await inbox.take() == ["app gap access"]
 

@@ -19,7 +19,7 @@ from support.virtual.notified_sites import (
 )
 from support.virtual.simulated_sites import Site
 
-from holdfast.core.notifications.senders import NOT_ENTITLED
+from holdfast.core.notifications.rights import NOT_ENTITLED
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 APP = f"{SUBSCRIPTIONS}/app"
@@ -47,7 +47,7 @@ async def test_waiting_event_is_checked_again_before_each_attempt(inbox: Inbox, 
     await asyncio.sleep(2)
     await site.write("sys/policies/acl/owner", policy=BASE + grant("secret/+/kept"))
     inbox.failing.clear()
-    assert await inbox.take() == ["app kv-v2/data-write secret/data/kept"]
+    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/kept"]
 
 
 @notified()
@@ -60,7 +60,7 @@ async def test_owner_is_whoever_set_the_url(inbox: Inbox, site: Site) -> None:
     await put(site, "hidden", "shop/db")
     await asyncio.sleep(1)
     await other.write(APP, url=f"{URL}/other", paused=False)
-    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
+    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/shop/db"]
     await site.write(APP, types=["kv*"])
     await put(site, "hidden")
     assert await inbox.take() == []
@@ -103,7 +103,7 @@ async def test_entity_that_leaves_its_group_loses_the_groups_events(inbox: Inbox
     assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
     await site.write("identity/group/name/shop", member_entity_ids=[bob["entity_id"]])
     await put(site, "shop/db")
-    assert await inbox.take() == []
+    assert await inbox.take() == ["app gap access"]
 
 
 @notified()
