@@ -46,6 +46,8 @@ _FILES = {
     "azure-java": [_VENV / "azure-java"],
     "azure-node-modules": [ROOT / "tests/clients/azure/node_modules"],
     "programs": [_VENV / "programs"],  # installed by `make test-programs`
+    "controllers": [_VENV / "controllers"],  # built by `make test-controllers`
+    "rsyslog-relp": [*Path("/usr/lib").glob("*/rsyslog/omrelp.so")],
     "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-aws": [_VENV / "terraform-aws/plugins"],  # installed by `make test-exhaustive`
     "docker-cli": [_VENV / "docker-cli/bin/docker"],
