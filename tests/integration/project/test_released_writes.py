@@ -27,6 +27,8 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
         }
         for mode, token in (("dr", {"dr_operation_token": "unused"}), ("performance", {}))
     },
+    Parameter("sys/notifications/config", "proxied_hosts"): {"proxied_hosts": ["hooks.example"]},
+    Parameter("sys/notifications/subscriptions/sample", "authorization"): {"authorization": "Bearer a"},
     Parameter("sys/replication/dr/unsent", "detailed"): {"detailed": True},
     Parameter("sys/replication/dr/unsent", "preview"): {"preview": True},
     Parameter("sys/replication/dr/unsent", "id"): {"id": "0" * 12},
