@@ -41,7 +41,11 @@ wildcards in policies: concepts/policies
 give each user their own folder: private-folder
 who read this secret: who-read-a-secret
 enable audit logging: operations/audit$
-send audit logs to syslog: operations/audit$|audit-receivers
+send audit logs to syslog: send-audit-logs|audit-receivers
+send audit logs to splunk: send-audit-logs
+hardware requirements: sizing
+leave: leave-holdfast
+migrate to openbao: leave-holdfast
 who has access to a secret: access-analysis
 migrate from OpenBao: migrating-from-vault|reference/migration
 move secrets from AWS Secrets Manager: migration-api
