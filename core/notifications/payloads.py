@@ -22,7 +22,7 @@ def encode_secret(key: bytes) -> str:
     return f"whsec_{base64.b64encode(key).decode()}"
 
 
-def build_body(subscription: Subscription, message: Message, cluster_name: str = "holdfast") -> bytes:
+def build_body(subscription: Subscription, message: Message, cluster_name: str) -> bytes:
     """Return a message in the subscription's format."""
     if subscription.message_format is Format.STANDARD:
         data = {"cluster": cluster_name, "subscription": subscription.name, **_describe(subscription, message)}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
@@ -17,16 +17,16 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.notifications.filters import may_select_below, selects_attention, selects_item, selects_type
-from holdfast.core.notifications.messages import ADDED, REMINDER, REMOVED, AttentionItem, Format, GapReason, Message
+from holdfast.core.notifications.messages import ADDED, REMINDER, REMOVED, AttentionItem, Format, Message
 from holdfast.core.notifications.outbox import Outbox
 from holdfast.core.notifications.records import Subscription
+from holdfast.core.notifications.review import review_owners
 from holdfast.core.notifications.rights import OwnerRights
 from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason
 from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.plugin.names import paced
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.proto.errors import Inconsistent
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
 
@@ -64,25 +64,15 @@ class Survey:
     runtime: Runtime
 
     async def run(self, subscriptions: Sequence[Subscription], outbox: Outbox) -> None:
-        """Queue a gap for each owner who can see nothing, and the changes of `sys/attention`."""
-        followers = []
-        async for subscription in paced(subscriptions):
-            try:
-                is_entitled = await self.rights.sees_any_type(subscription)
-            except Inconsistent:  # such as a policy of this owner; the others must not wait for its repair
-                is_entitled = False
-            progress = outbox.progress.get(subscription.id)
-            if not is_entitled and progress is not None and progress.gap is None:
-                outbox.add_gap([subscription.id], GapReason.ACCESS)
-            if selects_attention(subscription):
-                followers.append((subscription, is_entitled))
+        """Review the owners, and queue the changes of `sys/attention`."""
+        entitled = await review_owners(self.rights, subscriptions, outbox)
+        followers = [one for one in subscriptions if selects_attention(one)]
         reports = await self.read_fallbacks("") if followers else {}
         unchecked = _Unchecked(has_silent_node=None in reports.values())
-        items = await self._find_items([one for one, _ in followers], reports, outbox, unchecked) if followers else {}
-        entitled = [one for one, is_entitled in followers if is_entitled]
-        await self._announce_removed(subscriptions, items, outbox, unchecked)
-        await self._remind([one for one, _ in followers], items, outbox)
-        await self._announce_added(entitled, items, outbox)
+        items = await self._find_items(followers, reports, outbox, unchecked) if followers else {}
+        await self._announce_removed(followers, entitled, items, outbox, unchecked)
+        await self._remind(followers, entitled, items, outbox)
+        await self._announce_added([one for one in followers if one.id in entitled], items, outbox)
 
     async def _find_items(
         self, subscriptions: Sequence[Subscription], reports: FallbackReports, outbox: Outbox, unchecked: _Unchecked
@@ -134,6 +124,7 @@ class Survey:
     async def _announce_removed(
         self,
         subscriptions: Sequence[Subscription],
+        entitled: Collection[str],
         items: dict[str, AttentionItem],
         outbox: Outbox,
         unchecked: _Unchecked,
@@ -150,11 +141,15 @@ class Survey:
             if (remaining := reasons.get(item.object_key)) is not None:
                 recipients = [one for one in recipients if one.message_format is Format.STANDARD]
                 item = replace(item, remaining_reason=remaining if has_details else None)
-            outbox.add(self._to_message(REMOVED, item), [one.id for one in recipients])
+            outbox.add(self._to_message(REMOVED, item), await self._omit_denied(recipients, entitled, item))
             outbox.set_announced(item, ())
 
     async def _remind(
-        self, subscriptions: Sequence[Subscription], items: dict[str, AttentionItem], outbox: Outbox
+        self,
+        subscriptions: Sequence[Subscription],
+        entitled: Collection[str],
+        items: dict[str, AttentionItem],
+        outbox: Outbox,
     ) -> None:
         """Remind those who know of an expiry. The announced item records which reminder was the last."""
         reminded = [one for one in subscriptions if selects_type(one, REMINDER)]
@@ -165,8 +160,7 @@ class Survey:
             if (known.item.due, known.item.reminder_days) == (item.due, item.reminder_days):
                 continue
             candidates = [one for one in reminded if one.id in known.recipients and selects_item(one, item)]
-            recipients = [one.id for one in candidates if await self.rights.select_visible(one, [item])]
-            outbox.add(self._to_message(REMINDER, item), recipients)
+            outbox.add(self._to_message(REMINDER, item), await self._omit_denied(candidates, entitled, item))
             outbox.set_announced(item, _list_informed(outbox, digest))
 
     async def _announce_added(
@@ -190,6 +184,12 @@ class Survey:
                 unaware = [one for one in recipients if selects_type(one, REMINDER) and not selects_type(one, ADDED)]
                 outbox.add(self._to_message(REMINDER, item), [one.id for one in unaware])
             outbox.set_announced(item, [*_list_informed(outbox, digest), *(one.id for one in recipients)])
+
+    async def _omit_denied(
+        self, informed: Sequence[Subscription], entitled: Collection[str], item: AttentionItem
+    ) -> list[str]:
+        """Return the IDs of those who may still see an item. For a suspended owner, the sender decides later."""
+        return [one.id for one in informed if one.id not in entitled or await self.rights.select_visible(one, [item])]
 
     async def _stores_details(self) -> bool:
         return await self.transaction().feature_level() >= FeatureLevel.V0_9

@@ -6,7 +6,6 @@ import hashlib
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from functools import cached_property
 from itertools import islice
 from typing import NamedTuple
@@ -67,11 +66,6 @@ class EventSource:
     def event_types(self) -> Sequence[str]:
         """The types of all events."""
         return [event_type for describer in self.describers for event_type in describer.event_types]
-
-    @property
-    def describer(self) -> Describer:
-        """KV's."""
-        return self.describers[0]
 
     @cached_property
     def _folders(self) -> frozenset[str]:
