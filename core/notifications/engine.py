@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -50,7 +51,14 @@ from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.requester import requester_of
 from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.core.watch.events import matches_type
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import (
+    Conflict,
+    FailedPrecondition,
+    Inconsistent,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+)
 from holdfast.storage.transaction import Transaction
 
 PER_NAMESPACE_MAX = 100
@@ -108,6 +116,7 @@ class NotificationsEngine:
         cluster_name: str,
     ) -> None:
         self._ownership = Ownership(event_types, rights)
+        self._rights = rights
         self._event_types = event_types
         self._prepare = prepare
         self._check_side_effects = check_side_effects
@@ -127,7 +136,7 @@ class NotificationsEngine:
         }
         listing = {Operation.LIST: OperationSpec(_list, "List the subscriptions with their state.")}
         subscription = {
-            Operation.READ: OperationSpec(_read, "Read a subscription and its state."),
+            Operation.READ: OperationSpec(self._read, "Read a subscription and its state."),
             Operation.UPDATE: OperationSpec(self._write, "Create or update a subscription.", _SUBSCRIPTION),
             Operation.DELETE: OperationSpec(_delete, "Delete a subscription and its waiting messages."),
         }
@@ -144,6 +153,13 @@ class NotificationsEngine:
             PathSpec("subscriptions/{name}/skip", skip, "Its first waiting message.", captures=_CAPTURES, tree=True),
             PathSpec("subscriptions/{name}/test", test, "A test of its receiver.", captures=_CAPTURES, tree=True),
         )
+
+    async def _read(self, ctx: HandlerContext, tree: StorageView) -> Response:
+        subscription = await _get(ctx, tree)
+        data = await _to_response(ctx, tree, subscription)
+        with suppress(Conflict, Inconsistent):  # the last survey's warnings remain
+            data["warnings"] = list(await self._rights().list_warnings(subscription))
+        return Response(data=data)
 
     async def _write(self, ctx: HandlerContext, tree: StorageView) -> Response:
         assert isinstance(tree, Transaction)
@@ -235,10 +251,6 @@ async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     if not found:
         raise NotFound("this namespace has no subscriptions: see `holdfast notification write`")
     return Response(data={"keys": list(found), "key_info": found})
-
-
-async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
-    return Response(data=await _to_response(ctx, tree, await _get(ctx, tree)))
 
 
 async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:

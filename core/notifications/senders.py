@@ -20,6 +20,7 @@ from holdfast.core.notifications.messages import GAP, GapReason, Message
 from holdfast.core.notifications.outbox import Outbox, Waiting
 from holdfast.core.notifications.records import DESTINATIONS, MOUNT, Destinations, Subscription
 from holdfast.core.notifications.retries import Rejections, Result
+from holdfast.core.notifications.rights import NOT_ENTITLED
 from holdfast.core.notifications.services import Services
 from holdfast.core.outbound.breaker import PROBE_INTERVAL_S
 from holdfast.core.outbound.caller import calling_for
@@ -37,11 +38,6 @@ OVERTAKE_PAUSE_S = 64.0
 """The pause from which messages overtake a gap that fails. It follows the seventh attempt."""
 
 OUTCOMES = DELIVERED, FAILED, DENIED = "delivered", "failed", "denied"
-
-NOT_ENTITLED = (
-    "the owner may see none of the selected types: check its token, its policies, its user or role, its entity and"
-    " the namespace's lock, or set the URL again to become the owner"
-)
 
 SKIPPED = "a failing message was skipped, and no other has arrived since"
 
@@ -217,8 +213,8 @@ class Senders:
         rights = self._services.rights
         waiting: Waiting | None = first
         while waiting is not None:
-            if waiting.message.gap is not None or not await rights.sees_any_type(subscription):
-                return Result(NOT_ENTITLED)
+            if (loss := await rights.explain_loss(subscription)) or waiting.message.gap is not None:
+                return Result(loss or NOT_ENTITLED)
             self._services.counts.attempts[DENIED] += 1
             if (progress := self._outbox.progress.get(subscription.id)) is not None and progress.gap is None:
                 self._outbox.add_gap([subscription.id], GapReason.ACCESS)
