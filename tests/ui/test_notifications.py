@@ -10,6 +10,7 @@ from support.clients.browser import Api, Ui
 from support.fakes.stub_http_server import ReceivedRequest
 from support.fakes.webhook_receiver import WebhookReceiver, webhook_receiver
 from support.node.kv import rule
+from support.processes.running import eventually
 
 SUBSCRIPTIONS = "sys/notifications/subscriptions"
 MARKUP = "secret/<img src=x onerror=alert(1)>/*"
@@ -40,14 +41,17 @@ def test_subscription_is_created_tested_rotated_and_deleted(ui: Ui, api: Api, re
     page = ui.open("/notifications?view=destinations")
     ui.fill("Hosts", receiver.host)
     ui.fill("Private networks", "127.0.0.0/8\n::1/128")
+    ui.fill("Through the proxy", receiver.host)
     ui.check("notification-destinations")
     ui.click("Save")
     expect(page.get_by_text("No host is allowed yet")).to_be_hidden()
+    assert api.read("sys/notifications/config")["proxied_hosts"] == [receiver.host]
     ui.click("Subscriptions")
     ui.expect_text("No subscriptions yet")
     ui.click("New subscription")
     ui.fill("Name", "deploy")
     ui.fill("Receiver's URL", f"{receiver.url}/credential")
+    ui.fill("Authorization header", "Bearer a")
     ui.fill("Types", "kv-v2/data-*")
     ui.fill("Paths", MARKUP)
     ui.fill("Receiver's CA", receiver.ca_cert)
@@ -59,7 +63,9 @@ def test_subscription_is_created_tested_rotated_and_deleted(ui: Ui, api: Api, re
     ui.expect_text(MARKUP)
     ui.click("Send a test")
     ui.expect_text("The receiver accepted the test message")
+    ui.expect_text(receiver.host)
     ui.check("notification")
+    assert receiver.requests[-1].headers["Authorization"] == "Bearer a"
     assert receiver.requests[-1].headers["webhook-signature"] == compute_signature(first, receiver.requests[-1])
 
     ui.click("Rotate the secret")
@@ -80,6 +86,26 @@ def test_subscription_is_created_tested_rotated_and_deleted(ui: Ui, api: Api, re
     ui.click("Delete")
     ui.click("Delete")
     ui.expect_text("No subscriptions yet")
+
+
+@pytest.mark.exhaustive
+def test_failing_message_is_skipped_and_the_header_is_removed(ui: Ui, api: Api, receiver: WebhookReceiver) -> None:
+    receiver.answer = lambda request: 500 if b"kv-v2/" in request.body else 200
+    api.write("sys/notifications/config", {"allowed_hosts": [receiver.host], "allowed_networks": ["127.0.0.0/8"]})
+    settings = {"ca_cert": receiver.ca_cert, "authorization": "Bearer a", "paths": ["secret/blocking"]}
+    api.write(f"{SUBSCRIPTIONS}/deploy", {"url": receiver.url, **settings})
+    api.write("secret/data/blocking", {"data": {"a": "b"}})
+    eventually(lambda: api.read(f"{SUBSCRIPTIONS}/deploy")["last_error"], "the message fails")
+    page = ui.open("/notifications?item=deploy")
+    ui.click("Skip a message")
+    ui.click("Skip a message")
+    eventually(lambda: b'"gap"' in receiver.requests[-1].body, "a gap arrives instead")
+    ui.click("Edit")
+    page.get_by_label("Remove the header").check()
+    ui.fill("Receiver's URL", receiver.url)
+    ui.click("Save")
+    ui.expect_text("Saved deploy")
+    assert not api.read(f"{SUBSCRIPTIONS}/deploy")["has_authorization"]
 
 
 @pytest.mark.exhaustive

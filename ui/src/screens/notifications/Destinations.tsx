@@ -1,15 +1,18 @@
 import { useState } from "preact/hooks";
 import { useAllows } from "../../api/access";
-import { api } from "../../api/client";
+import { api, request } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { currentNamespace, useUnsavedWarning } from "../../app/router";
-import { Alert, Async, Card, Empty, Form, TextArea, toast } from "../../components";
+import { Alert, Async, Card, Empty, Form, TextArea } from "../../components";
 import { readList } from "../../lib/text";
+import { announceSaved, type Saved } from "../generated/ObjectForm";
 import { DESTINATIONS } from "./subscriptions";
 
 interface Allowed {
   allowed_hosts: string[];
   allowed_networks: string[];
+  /** A leader of 0.8.0 omits it. */
+  proxied_hosts?: string[];
 }
 
 export function Destinations() {
@@ -33,17 +36,18 @@ function RootDestinations() {
 function Lists({ stored, onSaved }: { stored: Allowed; onSaved: () => void }) {
   const [hosts, setHosts] = useState(stored.allowed_hosts.join("\n"));
   const [networks, setNetworks] = useState(stored.allowed_networks.join("\n"));
+  const [proxied, setProxied] = useState(stored.proxied_hosts?.join("\n") ?? "");
   const mayWrite = useAllows(DESTINATIONS)([["update"], ["sudo"]]);
   const ifChanged = (text: string, before: string[]) => (text === before.join("\n") ? undefined : readList(text));
   const changes = {
     allowed_hosts: ifChanged(hosts, stored.allowed_hosts),
     allowed_networks: ifChanged(networks, stored.allowed_networks),
+    proxied_hosts: ifChanged(proxied, stored.proxied_hosts ?? []),
   };
   const unsaved = Object.values(changes).some(Boolean);
   useUnsavedWarning(unsaved);
   const save = async () => {
-    await api.write(DESTINATIONS, changes);
-    toast("Saved the allowed destinations");
+    announceSaved("Saved the allowed destinations", await request<Saved>("POST", DESTINATIONS, { body: changes }));
     onSaved();
   };
   return (
@@ -65,6 +69,14 @@ function Lists({ stored, onSaved }: { stored: Allowed; onSaved: () => void }) {
           disabled={!mayWrite}
           value={networks}
           onChange={setNetworks}
+        />
+        <TextArea
+          label="Through the proxy"
+          hint="One allowed host per line, without a pattern. The nodes' outbound proxy resolves and contacts these."
+          mono
+          disabled={!mayWrite}
+          value={proxied}
+          onChange={setProxied}
         />
       </div>
     </Form>

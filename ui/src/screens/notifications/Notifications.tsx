@@ -8,6 +8,7 @@ import { ShownOnce } from "../../app/ShownOnce";
 import {
   AllowedUnder,
   Async,
+  Badge,
   Button,
   Card,
   Dialog,
@@ -22,7 +23,7 @@ import {
 } from "../../components";
 import { Destinations } from "./Destinations";
 import { SubscriptionForm } from "./SubscriptionForm";
-import { Patterns, StateBadge, SubscriptionView } from "./SubscriptionView";
+import { DEFAULT_TYPES, Patterns, StateBadge, SubscriptionView } from "./SubscriptionView";
 import { open, SUBSCRIPTIONS, type Subscription } from "./subscriptions";
 
 const SCREEN = "/notifications";
@@ -113,8 +114,20 @@ function SubscriptionList() {
                   </Link>
                 ),
               },
-              { header: "State", cell: ({ state }) => <StateBadge state={state} /> },
-              { header: "Types", secondary: true, cell: ({ types }) => <Patterns patterns={types} /> },
+              {
+                header: "State",
+                cell: ({ state, warnings }) => (
+                  <>
+                    <StateBadge state={state} /> {Boolean(warnings?.length) && <Badge tone="warning">warnings</Badge>}
+                  </>
+                ),
+              },
+              { header: "Host", secondary: true, cell: ({ host }) => host },
+              {
+                header: "Types",
+                secondary: true,
+                cell: ({ types }) => <Patterns patterns={types} ifEmpty={DEFAULT_TYPES} />,
+              },
               { header: "Paths", secondary: true, cell: ({ paths }) => <Patterns patterns={paths} /> },
               { header: "Last delivery", secondary: true, cell: (row) => <Time value={row.last_delivery_time} /> },
               { header: "Waiting", numeric: true, cell: ({ waiting }) => waiting.toLocaleString("en") },

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { request } from "../../api/client";
 import { confirmLeaving, useUnsavedWarning } from "../../app/router";
-import { Card, Form, Select, TextArea, TextField } from "../../components";
+import { Card, Checkbox, Form, Select, TextArea, TextField } from "../../components";
 import { readLines } from "../../lib/text";
 import { announceSaved, requireAbsent, type Saved } from "../generated/ObjectForm";
 import { FORMATS, open, pathOf, type Subscription } from "./subscriptions";
@@ -17,6 +17,8 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
   const [initial] = useState({
     name: stored?.name ?? "",
     url: "",
+    authorization: "",
+    removesAuthorization: false,
     format: stored?.format ?? ("standard" as const),
     types: stored?.types.join("\n") ?? "",
     paths: stored?.paths.join("\n") ?? "",
@@ -38,6 +40,7 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
     if (!stored) await requireAbsent(path);
     const body = {
       url: values.url.trim() || undefined,
+      authorization: values.removesAuthorization ? "" : values.authorization.trim() || undefined,
       format: changed("format") ? values.format : undefined,
       types: changed("types") ? readLines(values.types) : undefined,
       paths: changed("paths") ? readLines(values.paths) : undefined,
@@ -69,10 +72,25 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
             }
             mono
             rows={1}
-            required={!stored || changed("ca_cert")}
+            required={!stored || changed("ca_cert") || changed("authorization") || values.removesAuthorization}
             {...field("url")}
           />
         </div>
+        <div class="masked-input">
+          <TextArea
+            label="Authorization header"
+            hint={
+              stored?.has_authorization
+                ? "Leave empty to keep the stored value, which is dropped if the host changes. A change needs the URL again."
+                : "Optional, such as Bearer TOKEN. It cannot be read later."
+            }
+            mono
+            rows={1}
+            disabled={values.removesAuthorization}
+            {...field("authorization")}
+          />
+        </div>
+        {stored?.has_authorization && <Checkbox label="Remove the header" {...field("removesAuthorization")} />}
         <Select
           label="Format"
           options={(["standard", "slack"] as const).map((value) => ({ value, label: FORMATS[value] }))}
@@ -81,7 +99,7 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
         <div class="grid">
           <TextArea
             label="Types"
-            hint="One per line, such as kv-v2/data-* or attention/*. Enter * for all."
+            hint="One per line. * selects the types of KV and attention. Name the others, as in database/* or expiry/*."
             mono
             rows={3}
             {...field("types")}

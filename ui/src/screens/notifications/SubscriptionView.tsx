@@ -1,4 +1,4 @@
-import { Pause, Pencil, Play, RefreshCw, Send, Trash2 } from "lucide";
+import { Pause, Pencil, Play, RefreshCw, Send, SkipForward, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
@@ -10,8 +10,10 @@ const TONES = { active: "success", failing: "danger", paused: "warning" } as con
 
 export const StateBadge = ({ state }: Pick<Subscription, "state">) => <Badge tone={TONES[state]}>{state}</Badge>;
 
-export function Patterns({ patterns }: { patterns: string[] }) {
-  return patterns.length ? <code>{patterns.join(", ")}</code> : <span class="muted">All</span>;
+export const DEFAULT_TYPES = "KV and attention";
+
+export function Patterns({ patterns, ifEmpty = "All" }: { patterns: string[]; ifEmpty?: string }) {
+  return patterns.length ? <code>{patterns.join(", ")}</code> : <span class="muted">{ifEmpty}</span>;
 }
 
 interface ViewProps {
@@ -23,7 +25,7 @@ interface ViewProps {
 export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
   const query = useQuery(async (signal) => api.read<Subscription>(pathOf(name), { signal }), [name, editing]);
   const path = `${SUBSCRIPTIONS}/${name}`;
-  const can = useCapabilities([path, `${path}/test`, `${path}/rotate`]);
+  const can = useCapabilities([path, `${path}/test`, `${path}/skip`, `${path}/rotate`]);
   const [test, setTest] = useState<{ delivered: boolean; error: string }>();
   const [overlap, setOverlap] = useState("24h");
 
@@ -36,6 +38,11 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
     await api.write(path, { paused });
     query.reload();
   };
+  const skip = async () => {
+    await api.write(`${path}/skip`);
+    toast("Skipped the first waiting message");
+    query.reload();
+  };
   const rotate = async () => {
     onSecret((await api.write<{ signing_secret: string }>(`${path}/rotate`, { overlap })).signing_secret);
   };
@@ -44,12 +51,22 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
     toast(`Deleted ${name}`);
     open("");
   };
-  const actionsOf = ({ paused }: Subscription) => (
+  const actionsOf = ({ paused, waiting, last_error }: Subscription) => (
     <>
       {can(`${path}/test`, "update") && (
         <Button icon={Send} onClick={sendTest}>
           Send a test
         </Button>
+      )}
+      {waiting > 0 && last_error && can(`${path}/skip`, "update") && (
+        <ConfirmButton
+          action="Skip a message"
+          icon={SkipForward}
+          question="Skip the first waiting message?"
+          onConfirm={skip}
+        >
+          <p>It is never sent. The receiver gets a gap instead, and then the other waiting messages.</p>
+        </ConfirmButton>
       )}
       {can(path, "update") && (
         <>
@@ -98,6 +115,11 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
                 {test.error}
               </Alert>
             )}
+            {stored.warnings?.map((warning) => (
+              <Alert key={warning} tone="warning">
+                {warning}
+              </Alert>
+            ))}
             <Details
               items={[
                 ["State", <StateBadge key="state" state={stored.state} />],
@@ -105,12 +127,15 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
                 ["Last error", stored.last_error || undefined],
                 ["Waiting messages", stored.waiting.toLocaleString("en")],
                 ["Last delivery", <Time key="delivery" value={stored.last_delivery_time} />],
+                ["Receiver's host", stored.host],
+                ["Authorization header", stored.has_authorization ? "Set" : undefined],
                 ["Format", FORMATS[stored.format]],
-                ["Types", <Patterns key="types" patterns={stored.types} />],
+                ["Types", <Patterns key="types" patterns={stored.types} ifEmpty={DEFAULT_TYPES} />],
                 ["Paths", <Patterns key="paths" patterns={stored.paths} />],
                 ["Receiver's CA", stored.ca_cert ? "Its own" : "The system's CAs"],
-                ["Owner", stored.owner],
+                ["Owner", stored.owner_name || stored.owner],
                 ["Created", <Time key="created" value={stored.created_time} />],
+                ["Last changed", stored.updated_time ? <Time key="updated" value={stored.updated_time} /> : undefined],
               ]}
             />
           </Card>

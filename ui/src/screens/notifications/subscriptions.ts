@@ -6,21 +6,27 @@ export const DESTINATIONS = "sys/notifications/config";
 
 export const FORMATS = { standard: "Signed JSON (Standard Webhooks)", slack: "Chat message (Slack, Mattermost)" };
 
-/** The URL and the signing secret cannot be read. A time is empty if there is none. */
+/** The URL, the Authorization header and the signing secret cannot be read. A time is empty if there is none. */
 export interface Subscription {
   name: string;
+  host: string;
+  has_authorization: boolean;
   format: keyof typeof FORMATS;
   types: string[];
   paths: string[];
   ca_cert: string;
   paused: boolean;
   owner: string;
+  owner_name: string;
   created_time: string;
+  updated_time: string;
   state: "active" | "failing" | "paused";
   waiting: number;
   last_delivery_time: string;
   failing_since: string;
   last_error: string;
+  /** Why the owner would get nothing that a filter selects. A leader of 0.8.0 omits it. */
+  warnings?: string[];
 }
 
 /** Return a subscription's API path. Throws for a name that would address another endpoint. */
