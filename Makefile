@@ -147,7 +147,7 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (wit
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist
 	@packaging/build-wheels $(VENV) . $(DIST)
 
-dist: ## build every file of a release from the last commit into an empty DIST=dist (root; TAG=vX.Y.Z must match the version)
+dist: ## build every file of a release from the last commit into an empty DIST=dist (root; TAG=vX.Y.Z must match the version; IMAGES="amd64 arm64")
 	@PYTHON=$(PYTHON) packaging/release/build $(DIST)
 
 # Outside the checkout, because a node writes no audit log into its program's directory.
@@ -229,7 +229,7 @@ test-programs: dev ## install SOPS, Nomad and other tools, test them and the cli
 	@failed=0; for mode in on off; do HOLDFAST_TEST_VAULT_MODE=$$mode PYTHONPATH=tests unshare --net \
 		sh -c 'ip link set lo up && exec $(BIN)/python -P -m support.programs $(PROGRAMS)' || failed=1; done; exit $$failed
 
-test-systemd: dev ## run the tutorials, upgrades and the Debian package under a real systemd (root, cgroup v1)
+test-systemd: dev ## run the tutorials, upgrades and the Linux packages under a real systemd (root, cgroup v1)
 	@$(PYTEST) --no-skips --timeout 1800 tests/systemd
 
 ##@ Benchmarks

@@ -29,6 +29,7 @@ import a .env file: environment-variables|secret-files
 run in Docker: recipes/docker
 docker compose with persistent storage: recipes/docker
 install on Debian: install|single-node|debian-package
+install the RPM on RHEL: install|debian-package
 run as a systemd service: install|single-node|debian-package
 single server setup: single-node
 start a dev server: development-mode

@@ -252,7 +252,7 @@ PARTS = {
     "vault-mode-off": "make test-vault-mode-off TEST_FLAGS=--no-skips",
     "azure-clients": "make test-azure-clients",
     "programs": "make test-programs PROGRAMS=",
-    "dist": "make check-dist",
+    "dist": "make check-dist IMAGES='amd64 arm64'",
     "pods": "make test-pods",
     "systemd": "make test-systemd",
     "calls": "make bench-calls",
