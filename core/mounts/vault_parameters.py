@@ -53,7 +53,6 @@ class Rejected(Classification):
     accepts: tuple[object, ...] = ()
 
 
-_MANAGED_KEYS = Rejected("managed_key_id managed_key_name", "managed keys are not available")
 _SNAPSHOT_READ = Rejected("read_snapshot_id", "snapshots cannot be loaded for reading")
 _SNAPSHOT_RECOVERY = Rejected("recover_snapshot_id", "single objects cannot be recovered from a snapshot")
 _ROOT_ROTATION = Rejected(
@@ -106,7 +105,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "ldap": (_ROOT_ROTATION, Harmless("dn username", "the role determines the account", paths="rotate-role/*")),
     "pki": (
-        _MANAGED_KEYS,
         Rejected("cert_metadata", "certificates are stored without metadata"),
         Harmless("cross_cluster_revocation unified_crl unified_crl_on_existing_paths", "every CRL covers all clusters"),
         Harmless("alt_names ip_sans other_sans uri_sans", "the CSR determines the names", paths="*sign-verbatim*"),
@@ -115,9 +113,9 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Harmless("exported", "an existing key is never exported", paths="intermediate/cross-sign"),
         Harmless("backend", "the request path determines the mount"),
     ),
-    "ssh": (_MANAGED_KEYS, _SNAPSHOT_READ, _SNAPSHOT_RECOVERY),
+    "ssh": (_SNAPSHOT_READ, _SNAPSHOT_RECOVERY),
     "transit": (
-        Harmless("managed_key_id managed_key_name", "it applies only to managed keys, which are not available"),
+        Harmless("managed_key_id managed_key_name", "it applies only to managed keys, which transit does not use"),
         Harmless("iv", "it applies only to CBC keys, which are not available"),
         Rejected("signature_context", "Ed25519ph and Ed25519ctx are not available"),
         Rejected("cmac mac_length", "CMAC is not available"),

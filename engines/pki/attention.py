@@ -1,4 +1,4 @@
-"""Reports a PKI mount's expiring issuers, the roles that they will stop, and its managed certificates.
+"""Reports a PKI mount's expiring issuers and CRLs, the roles that they will stop, and its managed certificates.
 
 Other certificates are not reported, because the mount cannot know whether they are still in use.
 """
@@ -14,12 +14,15 @@ from cryptography.x509 import NameOID
 
 from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
+from holdfast.core.plugin.helpers.crypto import managed_keys
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuance.issuance_steps import read_time
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.managed import store
+from holdfast.engines.pki.revocation import crl_copies
 from holdfast.engines.pki.role import Role
+from holdfast.engines.pki.signers import load_key
 from holdfast.proto.errors import InvalidArgument
 
 
@@ -53,6 +56,25 @@ async def _needs_successor(context: AttentionContext, view: StorageView, issuer:
     issuers = (await records.load_issuers(view)).values()
     others = (hierarchy.describe(other.certificate) for other in issuers if not other.revoked)
     return not any(other.is_root and other.not_after > facts.not_after for other in others)
+
+
+async def _inspect_crl(context: AttentionContext, view: StorageView, issuer_id: str) -> AsyncIterator[Item]:
+    """Report the CRL of a managed key that cannot sign, however long that CRL is still valid."""
+    status = await crl_copies.find_status(view, issuer_id)
+    issuer = await records.find(view, f"issuers/{issuer_id}", records.Issuer)
+    if status is None or issuer is None:
+        return
+    managed = (await load_key(view, issuer)).managed
+    if problem := status.failure or (managed and await managed_keys.explain(view, managed)):
+        expires = datetime.fromtimestamp(status.expires, UTC) if status.expires else None
+        yield Item(
+            Subject(Kind.CRL, f"issuer/{issuer_id}/crl", (Operation.LIST, "issuers/")),
+            Reason.EXPIRING if expires is not None and expires > context.now else Reason.EXPIRED,
+            expires,
+            last_error=problem,
+            detail="the issuer's key in the HSM cannot sign, so its CRL is not renewed and gains no revocations",
+            name=await _find_name(view, issuer_id, issuer),
+        )
 
 
 async def _inspect_role(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
@@ -100,6 +122,7 @@ def _expiry(issuer: records.Issuer) -> datetime:
 
 CHECKS = (
     RecordCheck("issuers/", _inspect_issuer),
+    RecordCheck(f"{crl_copies.STATUSES}/", _inspect_crl),
     RecordCheck("roles/", _inspect_role),
     RecordCheck(f"{store.FOLDER}/", _inspect_managed),
 )

@@ -27,6 +27,7 @@ from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, Hsm, NoHsm, destroy_leftover
+from holdfast.core.plugin.helpers.crypto.signing_context import with_hsm
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.internal.hooks import PeriodicStep
@@ -58,7 +59,7 @@ from holdfast.engines.pki.managed.store import FOLDER, MANAGED_CERTIFICATES
 from holdfast.engines.pki.merging import MERGE_RULES
 from holdfast.engines.pki.presentation import PRESENTATION
 from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
-from holdfast.engines.pki.revocation import crl_signing, crls, ocsp
+from holdfast.engines.pki.revocation import crl_copies, crl_signing, crls, ocsp
 from holdfast.engines.pki.revocation import revocation_endpoints as revoking
 from holdfast.proto.errors import InvalidArgument
 
@@ -68,8 +69,9 @@ _CAPTURES = {
     "issuer": Capture('An issuer\'s id or name, or "default".', ISSUER_REFERENCE),
     "key": Capture("A key's id or name.", KEY_REFERENCE),
     "kind": Capture(
-        "internal (generate a key), exported (generate a key and return it once) or existing (use key_ref).",
-        choices=("internal", "exported", "existing"),
+        "internal (generate a key), exported (generate a key and return it once), existing (use key_ref) or kms (use a"
+        " managed key in the HSM).",
+        choices=("internal", "exported", "existing", "kms"),
     ),
     "role": Capture("The name of the role.", Reference("role", "roles")),
     "serial": "The certificate's serial number.",
@@ -160,7 +162,7 @@ class PkiEngine:
             *acme.paths(),
             *snapshot_import.PATHS,
         )
-        return with_effects(paths, EFFECTS)
+        return with_effects(with_hsm(paths, self._hsm), EFFECTS)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke the certificate of a lease that has expired or was revoked."""
@@ -195,7 +197,7 @@ class PkiEngine:
         return (FOLDER,) if pattern.startswith("managed/") else ()
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Run one step of background work: ACME validation, renewal, reconciliation, tidying or HSM key cleanup."""
+        """Run one step of background work: ACME validation, renewal, reconciliation, tidying, or work in the HSM."""
         steps: dict[str, PeriodicStep] = {
             "acme": challenges.run_acme_step,
             "managed/certificates": partial(renewal.run_renewal_step, self._hsm, self._planned),
@@ -203,6 +205,7 @@ class PkiEngine:
             "crl": reconciliation.run_step,
             "tidy": tidying.run_tidy_step,
             LEFTOVER: partial(destroy_leftover, self._hsm),
+            "crl-copies": partial(crl_copies.run_step, self._hsm),
         }
         for path, step in steps.items():
             if await context.attempt(path, step, context, view):
@@ -425,11 +428,16 @@ _CERTIFICATES = (
     ),
 )
 
-_ROOT = _update(authorities.generate_root, "Generate a self-signed root CA.", authorities.ROOT)
-_GENERATE_CSR = _update(
-    authorities.generate_csr, "Generate a key and a CSR for an intermediate CA.", authorities.REQUEST
+_ROOT = OperationSpec(
+    authorities.generate_root, "Generate a self-signed root CA.", authorities.ROOT, serialize=authorities.select_lock
 )
-_INTERMEDIATE = _update(authorities.sign_intermediate, "Sign the CSR of an intermediate CA.", authorities.INTERMEDIATE)
+_GENERATE_CSR = OperationSpec(
+    authorities.generate_csr,
+    "Generate a key and a CSR for an intermediate CA.",
+    authorities.REQUEST,
+    serialize=authorities.select_lock,
+)
+_INTERMEDIATE = _signing(authorities.sign_intermediate, "Sign the CSR of an intermediate CA.", authorities.INTERMEDIATE)
 _SELF_ISSUED = _stateless_signing(
     authorities.sign_self_issued, "Cross-sign a self-issued CA certificate.", authorities.SELF_ISSUED
 )
@@ -457,7 +465,7 @@ _AUTHORITIES = (
     _path(
         "intermediate/cross-sign",
         "Generates a CSR for an existing key, for cross-signing.",
-        update=_update(authorities.cross_sign, "Generate a CSR for cross-signing.", authorities.REQUEST),
+        update=_signing(authorities.cross_sign, "Generate a CSR for cross-signing.", authorities.REQUEST),
     ),
     _path("intermediate/set-signed", "Imports signed intermediate CA certificates.", update=_SET_SIGNED),
     _path("issuers/import/cert", "Imports CA certificates.", update=_IMPORT_BUNDLE),

@@ -12,6 +12,7 @@ PRESENTATION = EnginePresentation(
         # Issuers, keys and configuration
         *unmasked(
             "issuer_id issuer_name key_id key_name key_type key_info revoked authority_key_id subject_key_id"
+            " managed_key_id managed_key_name"
             " default default_follows_latest_issuer imported_issuers existing_issuers imported_keys existing_keys"
             " mapping manual_chain leaf_not_after_behavior revocation_signature_algorithm usage"
             " issuing_certificates crl_distribution_points delta_crl_distribution_points ocsp_servers"

@@ -9,7 +9,8 @@ certs/<serial>         an issued certificate (`Certificate`)
 revoked/<shard>        the summary of a shard of a CA's revocations (`ledger.Revocations`)
 taken/<shard>/<n>      page n of its entries (`ledger.RevocationPage`)
 same-serial/<serial>   revoked certificates of other CAs than that of certs/<serial> (`ledger.SameSerial`)
-upkeep/                derived times and progress (`freshness.py`, `reconciliation.py`, `ledger.Backdated`)
+upkeep/                derived times and progress (`freshness.py`, `reconciliation.py`, `ledger.Backdated`),
+                       and CRLs that a managed key signed (`crl_copies.py`)
 cluster-urls           in local storage: a secondary's own config/cluster (`cluster_urls.ClusterUrls`)
 tidy                   the latest tidy operation (`TidyOperation`)
 """
@@ -23,6 +24,7 @@ import msgspec
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.helpers.crypto.managed_keys import ManagedKey
 from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.names import paced
@@ -191,12 +193,20 @@ class Index(Record, frozen=True, kw_only=True):
 
 
 class Key(Record, frozen=True, kw_only=True):
-    """A private key, encoded as PKCS #8."""
+    """A private key: stored as PKCS #8, or in the HSM."""
 
     private: bytes
+    """Empty for a managed key."""
     type: str
     enabled: bool | msgspec.UnsetType = msgspec.UNSET
     """False rejects new certificates, issuers and CSRs. Its issuers still sign CRLs and OCSP responses."""
+    managed: ManagedKey | msgspec.UnsetType = msgspec.UNSET
+    """Stored from feature level 8."""
+
+    @classmethod
+    def from_managed(cls, managed: ManagedKey) -> Key:
+        """Return the record of a key in the HSM."""
+        return cls(private=b"", type=keys.type_and_bits(keys.load_public(managed.public))[0], managed=managed)
 
     @classmethod
     def from_private(cls, private: bytes) -> Key:
@@ -206,7 +216,7 @@ class Key(Record, frozen=True, kw_only=True):
     @property
     def public(self) -> bytes:
         """The SubjectPublicKeyInfo."""
-        return keys.public_of(self.private)
+        return self.managed.public if self.managed else keys.public_of(self.private)
 
     def check_enabled(self, key_id: str) -> None:
         """Raise FailedPrecondition if the key is disabled."""

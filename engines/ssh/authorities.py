@@ -15,7 +15,9 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.helpers.crypto.managed_keys import ManagedKey
 from holdfast.core.plugin.helpers.crypto.signers import Signer, StoredSigner
+from holdfast.core.plugin.helpers.crypto.signing_context import managed_signer
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names
@@ -42,6 +44,8 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
     """Shows after a failover whether an unsent deletion of `ca` meant this key. Stored from feature level 6."""
     is_provisional: bool | msgspec.UnsetType = msgspec.UNSET
     """Whether it is the default only because it was the mount's first issuer. Stored from feature level 7."""
+    managed: ManagedKey | msgspec.UnsetType = msgspec.UNSET
+    """The key in the HSM, if `private` is empty. Stored from feature level 8."""
 
     @property
     def id(self) -> str:
@@ -52,8 +56,10 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
         return "<Authority>"
 
 
-def signer_of(ctx: HandlerContext, authority: Authority) -> Signer:
+def signer_of(ctx: HandlerContext, view: StorageView, authority: Authority) -> Signer:
     """Return an issuer's signer."""
+    if authority.managed:
+        return managed_signer(ctx, view, authority.managed)
     return StoredSigner(ctx.compute, authority.private)
 
 

@@ -17,6 +17,11 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.helpers.crypto.signing_context import (
+    MANAGED_KEY_FIELDS,
+    names_managed_key,
+    resolve_managed_key,
+)
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import CREATES_ONLY, Format
@@ -41,6 +46,7 @@ AUTHORITY: Mapping[str, Field] = {
     ),
     "key_type": KEY_TYPE,
     "key_bits": KEY_BITS,
+    **MANAGED_KEY_FIELDS,
 }
 _IMPORTED_AUTHORITY: Mapping[str, Field] = {
     "private_key": Text(
@@ -75,7 +81,7 @@ async def make_authority(ctx: HandlerContext, view: StorageView) -> Response:
             "keys are already configured: add another at issuers/import, or delete the CA first, if no server needs"
             " to trust it any more"
         )
-    authority = await from_request(ctx)
+    authority = await from_request(ctx, view)
     await authorities.store_as_default(view, await authorities.find_issuer(view, authority.id) or authority, ctx.now)
     is_returned = not data["private_key"] or (ctx.like_vault and data["generate_signing_key"] is None)
     return Response(data={"public_key": format_public_key(ctx, authority)} if is_returned else None)
@@ -101,9 +107,11 @@ async def delete_authority(ctx: HandlerContext, view: StorageView) -> Response: 
     return Response(warnings=(f"the mount's other issuers were deleted too: {len(others)}",) if others else ())
 
 
-async def from_request(ctx: HandlerContext) -> Authority:
-    """Generate or import the CA key that the parameters in AUTHORITY describe."""
+async def from_request(ctx: HandlerContext, view: StorageView) -> Authority:
+    """Generate, import or find the CA key that the parameters in AUTHORITY describe."""
     data = ctx.data
+    if names_managed_key(ctx):
+        return await _managed_authority(ctx, view)
     if data["private_key"]:
         private = await ctx.compute(keys.read_private, data["private_key"])
     elif data["generate_signing_key"] is False:
@@ -113,13 +121,32 @@ async def from_request(ctx: HandlerContext) -> Authority:
     return _new_authority(private, data["public_key"])
 
 
+async def _managed_authority(ctx: HandlerContext, view: StorageView) -> Authority:
+    if ctx.data["private_key"]:
+        raise InvalidArgument("private_key conflicts with a managed key: send only one of them", field="private_key")
+    managed = await resolve_managed_key(ctx, view)
+    public = keys.from_public_der(managed.public)
+    written = _check_written(public, ctx.data["public_key"])
+    authority = Authority(private=b"", public=public, written=written, managed=managed)
+    existing = await authorities.find_issuer(view, authority.id)
+    if existing is not None and not existing.managed:
+        raise FailedPrecondition(
+            f"the mount stores this private key, and would not use the HSM: delete issuer/{existing.id} first"
+        )
+    return authority
+
+
 def _new_authority(private: bytes, written: str) -> Authority:
-    """Return a CA. Raise InvalidArgument unless `written` is empty, or the matching public key and nothing else."""
     public = keys.public_of(private)
+    return Authority(private=private, public=public, written=_check_written(public, written))
+
+
+def _check_written(public: str, written: str) -> str:
+    """Return the public key as the client wrote it, or "". Raise InvalidArgument if it is another key."""
     if written and keys.to_authorized_key(keys.read_public(written)) != public:
         raise InvalidArgument("public_key does not match private_key", field="public_key")
     # Servers trust every line of this text, so further lines are dropped.
-    return Authority(private=private, public=public, written=written if len(written.strip().splitlines()) == 1 else "")
+    return written if len(written.strip().splitlines()) == 1 else ""
 
 
 def format_public_key(ctx: HandlerContext, authority: Authority) -> str:

@@ -35,6 +35,8 @@ from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
+from holdfast.core.plugin.helpers.crypto.signing_context import with_hsm
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.internal.layout import Layout, ObjectKind
@@ -134,7 +136,7 @@ def _role_from_response(_kind: object, data: Mapping[str, Any]) -> Role | Passwo
 
 
 class SshEngine:
-    """The SSH engine. All its state is in the storage view."""
+    """The SSH engine. Its state is in the storage view, except for CA keys in the nodes' HSM."""
 
     type = "ssh"
     layout = Layout(ObjectKind("role", "roles/"), ObjectKind("configuration", "zeroaddress", "config/zeroaddress"))
@@ -142,7 +144,9 @@ class SshEngine:
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
     presentation = EnginePresentation(
         response_fields=(
-            *unmasked("signed_key public_key serial_number issuer_id issuer_name default"),
+            *unmasked(
+                "signed_key public_key serial_number issuer_id issuer_name default managed_key_id managed_key_name"
+            ),
             *masked("private_key"),
             *masked("key", label="One-time password"),
             *unmasked("private_key_type key_type username ip port role_name roles key_info message"),
@@ -156,6 +160,9 @@ class SshEngine:
         "roles/{role}",
         "tidy/dynamic-keys",
     )
+
+    def __init__(self, hsm: Hsm | None = None) -> None:
+        self._hsm = hsm or NoHsm()
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (
@@ -225,7 +232,7 @@ class SshEngine:
             ),
         )
         sign = Effect("role.sign", "update sign/{role}", vault_routes("update issue/{role}"))
-        return with_effects(paths, [sign, zero_address.WRITE_ROLE, *issuers.EFFECTS])
+        return with_effects(with_hsm(paths, self._hsm), [sign, zero_address.WRITE_ROLE, *issuers.EFFECTS])
 
     revokes_in_view = True
     imported_lease_fields = passwords.IMPORTED_LEASE
@@ -338,7 +345,8 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
         extensions=tuple(cert_extensions.items()),
     )
     algorithm = keys.SHA_256 if ctx.like_vault and role.algorithm_signer in ("", "default") else role.algorithm_signer
-    signed = await keys.sign_certificate(template, authorities.signer_of(ctx, authority), authority.public, algorithm)
+    signer = authorities.signer_of(ctx, view, authority)
+    signed = await keys.sign_certificate(template, signer, authority.public, algorithm)
     return {"serial_number": f"{serial:x}", "signed_key": f"{signed}\n"}
 
 

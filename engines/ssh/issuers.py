@@ -77,7 +77,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 async def _import(ctx: HandlerContext, view: StorageView) -> Response:
     await _require_level(view)
     name = ctx.fields.get("issuer_name") or ctx.data.get("issuer_name") or ""
-    authority = await default_ca.from_request(ctx)
+    authority = await default_ca.from_request(ctx, view)
     existing = await authorities.find_issuer(view, authority.id)
     count = len(await authorities.load_all(view))
     if existing is None and count >= ISSUERS_MAX:
@@ -179,7 +179,9 @@ async def _warn_of_roles(view: StorageView, references: set[str]) -> tuple[str, 
 
 def _to_response(ctx: HandlerContext, authority: Authority) -> dict[str, Any]:
     public_key = default_ca.format_public_key(ctx, authority)
-    state = {} if authority.enabled is msgspec.UNSET else {"enabled": authority.enabled}
+    state: dict[str, Any] = {} if authority.enabled is msgspec.UNSET else {"enabled": authority.enabled}
+    if authority.managed:
+        state |= {"managed_key_id": authority.managed.id, "managed_key_name": authority.managed.name}
     return {"issuer_id": authority.id, "issuer_name": authority.name or "", "public_key": public_key, **state}
 
 

@@ -123,6 +123,11 @@ def public_of(private: bytes) -> str:
     return _encode(private_keys.load(private).public_key())
 
 
+def from_public_der(public: bytes) -> str:
+    """Convert a SubjectPublicKeyInfo to authorized_keys format."""
+    return _encode(serialization.load_der_public_key(public))
+
+
 def pem_of(private: bytes) -> str:
     """Encode a private key in OpenSSH format. The format includes random bytes, so the output varies."""
     key = private_keys.load(private)

@@ -21,6 +21,11 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.fields import NotNull
+from holdfast.core.plugin.helpers.crypto.signing_context import (
+    MANAGED_KEY_FIELDS,
+    names_managed_key,
+    resolve_managed_key,
+)
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
@@ -58,7 +63,10 @@ from holdfast.engines.pki.x509_builder import (
 )
 from holdfast.proto.errors import InvalidArgument
 
-INTERNAL, EXPORTED, EXISTING = "internal", "exported", "existing"
+INTERNAL = "internal"
+EXPORTED = "exported"
+EXISTING = "existing"
+KMS = "kms"
 
 _KEY: Mapping[str, Field] = {
     "key_type": Text("The type of the new key.", choices=keys.KEY_TYPES, default="rsa", null_value=NotNull()),
@@ -70,6 +78,7 @@ _KEY: Mapping[str, Field] = {
         null_value="",
         refers_to=KEY_REFERENCE,
     ),
+    **MANAGED_KEY_FIELDS,
     "signature_bits": Integer("The size of the signature's hash in bits. 0 selects it automatically.", default=0),
     "use_pss": flag("Sign with PSS padding if the key is an RSA key."),
 }
@@ -172,7 +181,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
         urls=await _root_urls(view, warnings),
     )
     plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
-    certificate = await signer_of(ctx, key).sign(certificates.sign, plan, _self_signing(ctx, key))
+    certificate = await signer_of(ctx, view, key).sign(certificates.sign, plan, _self_signing(ctx, key))
     issuer_id = await issuer_endpoints.add(ctx, view, certificate, data["issuer_name"])
     issuer = (await records.resolve_issuer(view, issuer_id))[1]
     if ctx.like_vault:  # Vault signs a root's CRLs as it signed the root
@@ -214,7 +223,7 @@ async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
         key_usage=certificates.usages(data["key_usage"]),
     )
     plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
-    csr = await signer_of(ctx, key).sign(certificates.build_csr, plan, _self_signing(ctx, key))
+    csr = await signer_of(ctx, view, key).sign(certificates.build_csr, plan, _self_signing(ctx, key))
     pem = data["format"] != "der"
     body = {"csr": forms.pem(csr, "CERTIFICATE REQUEST") if pem else forms.to_base64(csr), "key_id": key_id}
     if ctx.fields["kind"] == EXPORTED:
@@ -369,18 +378,35 @@ def _name_constraints(data: Mapping[str, Any], in_csr: x509.NameConstraints | No
 async def generate_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a key without a certificate."""
     key_id, key = await _key(ctx, view)
-    body = {"key_id": key_id, "key_name": ctx.data["key_name"], "key_type": ctx.data["key_type"]}
+    body = {
+        "key_id": key_id,
+        "key_name": ctx.data["key_name"],
+        "key_type": key.type if key.managed else ctx.data["key_type"],
+    }
     return Response(data=body | (format_private_key(ctx.data, key.private) if ctx.fields["kind"] == EXPORTED else {}))
 
 
-KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits", "key_name")} | {
+KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits", "key_name", *MANAGED_KEY_FIELDS)} | {
     name: FORMAT[name] for name in ("format", "private_key_format")
 }
+
+
+async def select_lock(ctx: HandlerContext, view: StorageView) -> str:  # noqa: ARG001
+    """Serialize requests that generate a key. Others may wait for the HSM, and must not delay another issuer's."""
+    return "" if ctx.fields["kind"] in (EXISTING, KMS) else "generate"
 
 
 async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, Key]:
     """Return the id and the key for a CA: a new or an existing key, as the request path specifies."""
     kind, data = ctx.fields["kind"], ctx.data
+    if kind == KMS:
+        managed = Key.from_managed(await resolve_managed_key(ctx, view))
+        return await issuer_endpoints.add_managed_key(ctx, view, managed, data["key_name"]), managed
+    if names_managed_key(ctx):  # Vault ignores it, and stores a key that was meant to stay in the HSM
+        raise InvalidArgument(
+            "a managed key needs a path that ends in kms. Once the mount has it, key_ref names it like any other key",
+            field="managed_key_name" if data["managed_key_name"] else "managed_key_id",
+        )
     if kind == EXISTING:
         if ctx.like_vault and data["key_bits"] is not None:
             raise InvalidArgument("key_bits does not apply to an existing key: omit it", field="key_bits")
@@ -395,7 +421,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, Key]:
         return key_id, key
     if kind not in (INTERNAL, EXPORTED):
         raise InvalidArgument(
-            "the path must end in internal, exported (which returns the private key once) or existing"
+            "the path must end in internal, exported (which returns the private key once), existing or kms"
         )
     key_type = data["key_type"] or keys.DEFAULT_KEY_TYPE
     private = await ctx.generate(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"] or 0))

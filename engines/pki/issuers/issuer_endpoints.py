@@ -33,7 +33,7 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance.issuance_steps import URLS, check_templates
 from holdfast.engines.pki.issuers import hierarchy, reconciliation
 from holdfast.engines.pki.records import ALWAYS_ERR, ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
-from holdfast.engines.pki.revocation import ledger
+from holdfast.engines.pki.revocation import crl_copies, ledger
 from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 
@@ -127,6 +127,21 @@ async def add_key(ctx: HandlerContext, view: StorageView, key: Key, name: str) -
         if issuer.key_id == key_id and not index.issuer:
             _update_index(view, await records.load_index(view), issuer=issuer_id)
             break
+    return key_id
+
+
+async def add_managed_key(ctx: HandlerContext, view: StorageView, key: Key, name: str) -> str:
+    """Like `add_key`. Raise FailedPrecondition if the mount has the key already, but stored or disabled."""
+    key_id = await add_key(ctx, view, key, name)
+    known = await records.find(view, f"keys/{key_id}", Key) or key
+    if not known.managed:
+        raise FailedPrecondition(
+            f"the mount stores this private key, and would not use the HSM: save the certificates of its issuers,"
+            f" delete the issuers and key/{key_id}, repeat this request, and import the certificates"
+        )
+    known.check_enabled(key_id)
+    if known.managed != key.managed:  # it was registered again
+        records.save(view, f"keys/{key_id}", msgspec.structs.replace(known, managed=key.managed))
     return key_id
 
 
@@ -348,6 +363,7 @@ async def _delete(view: StorageView, index: Index, issuer_ids: Sequence[str], no
     fingerprints = {index.issuers[issuer_id].fingerprint for issuer_id in issuer_ids}  # the records may be damaged
     for issuer_id in issuer_ids:
         view.delete(f"issuers/{issuer_id}")
+        await crl_copies.delete(view, issuer_id)
     remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id not in issuer_ids}
     _update_index(view, index, issuers=remaining, issuer="" if index.issuer in issuer_ids else index.issuer)
     in_chains = {der for issuer in (await records.load_issuers(view)).values() for der in issuer.chain}
@@ -361,6 +377,7 @@ async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:
     for id_ in index.issuers:
         await effects.authorize_issuer(ctx, effects.DELETE_ISSUER, index, id_)
         view.delete(f"issuers/{id_}")
+        await crl_copies.delete(view, id_)
     for id_ in index.keys:
         await effects.authorize_key(ctx, effects.DELETE_KEY, index, id_)
         view.delete(f"keys/{id_}")
@@ -401,6 +418,8 @@ async def _key_response(ctx: HandlerContext, view: StorageView, key_id: str) -> 
     subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
     name = (await records.load_index(view)).keys[key_id].name
     data = {"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": subject_key_id}
+    if key.managed:
+        data |= {"managed_key_id": key.managed.id, "managed_key_name": key.managed.name}
     return Response(data=data if key.enabled is msgspec.UNSET else {**data, "enabled": key.enabled})
 
 

@@ -22,7 +22,7 @@ from holdfast.core.plugin.walking import walk
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import Certificate, Issuer, Record
-from holdfast.engines.pki.revocation import freshness, ledger
+from holdfast.engines.pki.revocation import crl_copies, freshness, ledger
 from holdfast.proto.errors import FailedPrecondition
 
 UNKNOWN_CA = "no issuer of this mount signed it: import its CA's certificate and key, or revoke it at that CA"
@@ -96,6 +96,9 @@ async def explain_unpublished(view: StorageView, record: Certificate) -> str:
         )
     if (await records.load_settings(view)).crl.disabled:
         return "CRLs are disabled: write disable=false to config/crl"
+    status = await read_without_retries(view, crl_copies.find_status(view, record.issuer_id))
+    if status is not None and status.failure:
+        return "the CA's key in the HSM failed to sign the last CRL: it is published once the key signs again"
     return ""
 
 

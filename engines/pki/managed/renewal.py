@@ -8,8 +8,9 @@ import msgspec
 import structlog
 
 from holdfast.common.clock import is_ahead
-from holdfast.core.plugin import HandlerContext, Operation, StorageView
+from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of, mark_for_destruction
+from holdfast.core.plugin.helpers.crypto.signing_context import SigningContext
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, review_entries
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -80,7 +81,7 @@ async def _renew(
     name: str,
     before: ManagedCertificate,
 ) -> None:
-    ctx = HandlerContext(
+    ctx = SigningContext(
         operation=Operation.UPDATE,
         path="",
         fields={"name": name},
@@ -90,6 +91,7 @@ async def _renew(
         options=context.options,
         compute=context.compute,
         generate=context.generate,
+        hsm=hsm,
     )
     current = before.current
     policy = before.policy

@@ -1,34 +1,39 @@
-"""Builds CRLs from the ledger, on demand and on any node. Each is cached until its date or a summary changes."""
+"""Signs CRLs on demand and on any node. Each is cached until its date or a summary changes."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Hashable, Mapping
+import contextlib
+from collections import defaultdict
 from dataclasses import dataclass, field
 
 import msgspec
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.internal.replicas import RecordVersion, read_without_retries, version_of
+from holdfast.core.plugin.helpers.crypto.signers import Signer
+from holdfast.core.plugin.internal.replicas import read_without_retries, version_of
 from holdfast.engines.pki import records
-from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import CrlSettings, Issuer
-from holdfast.engines.pki.revocation import crl_encoding, freshness, ledger
-from holdfast.engines.pki.revocation.ledger import CLOCK_SKEW_S, Backdated, Revocations
-from holdfast.engines.pki.signers import load_signer
-from holdfast.engines.pki.x509_builder import CrlTemplate
+from holdfast.engines.pki.revocation import crl_copies, freshness, ledger
+from holdfast.engines.pki.revocation.crl_copies import CrlCopy
+from holdfast.engines.pki.revocation.crl_drafts import CrlDraft, LastPages, draft_crl, find_signing_issuer
+from holdfast.engines.pki.revocation.ledger import CLOCK_SKEW_S
+from holdfast.engines.pki.signers import MANAGED_KEY_ERRORS, load_key, signer_of
 from holdfast.proto.errors import Unavailable
 
-_COUNTER_BITS = 32
-"""A CRL number is a Unix time followed by a counter of this size."""
+RETRY_S = 5
+"""How long a node does not ask the HSM for a CRL that it failed to sign, counted from the start of that request."""
+
+_WAIT_S = 2.0
+"""How long a request waits for the signature that another request has asked the HSM for."""
 
 
 @dataclass
 class _Build:
-    """A CRL and what it depends on. der: empty until it is built."""
+    """A draft and its CRL, which is empty until it is signed."""
 
-    inputs: Hashable
+    draft: CrlDraft
     der: bytes = b""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     """CRLs are public: concurrent requests share one build."""
@@ -39,108 +44,101 @@ def _new_cache(_record: bytes | None) -> dict[tuple[bool, bytes], _Build]:
     return {}
 
 
+@dataclass
+class _ManagedCrl:
+    """What a node knows of one CRL that a managed key signs. Unlike a `_Build`, it outlasts a revocation."""
+
+    latest: CrlCopy | None = None
+    failed_at: float = 0.0
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def offer(self, copy: CrlCopy | None) -> None:
+        """Keep a CRL if its number is the highest."""
+        if copy is not None and (self.latest is None or copy.order >= self.latest.order):
+            self.latest = copy
+
+
+class _ManagedCrls(defaultdict[bool, _ManagedCrl]):
+    """An issuer's complete (False) and delta (True) CRL, which the node's record cache holds."""
+
+    bytes_max = records.CACHED_BYTES_MAX
+
+    def __init__(self, _record: bytes | None) -> None:
+        super().__init__(_ManagedCrl)
+
+
 async def load(ctx: HandlerContext, view: StorageView, *, delta: bool) -> bytes:
     """Return an issuer's complete or delta CRL in DER. Raise InvalidArgument if its CA signs none."""
-    issuer = await _resolve_signer(view, ctx.fields.get("issuer", "default"))
+    reference = ctx.fields.get("issuer", "default")
+    issuer_id, own = await records.resolve_issuer(view, reference)
+    issuer = await find_signing_issuer(view, own) or (await records.resolve_issuer(view, reference, "crl-signing"))[1]
     settings = (await records.load_settings(view)).crl
     if await freshness.is_stale(view, settings, int(ctx.now.timestamp())):
         raise Unavailable(
             "this secondary is further behind its primary than max_staleness in config/crl allows, so its CRL may lack"
             " revocations: fetch it from the primary, or restore replication"
         )
-    return await read_without_retries(view, _build(ctx, view, issuer, settings, delta=delta))
-
-
-async def _resolve_signer(view: StorageView, reference: str) -> Issuer:
-    """Return an issuer whose CA signs CRLs. Certificates name a retired issuer's URL, and its key identifier."""
-    _, issuer = await records.resolve_issuer(view, reference)
-    if hierarchy.find_crl_signer([issuer], issuer.authority):
-        return issuer
-    if other := hierarchy.find_crl_signer((await records.load_issuers(view)).values(), issuer.authority):
-        return msgspec.structs.replace(other, certificate=issuer.certificate)
-    return (await records.resolve_issuer(view, reference, "crl-signing"))[1]
+    return await read_without_retries(view, _build(ctx, view, issuer_id, issuer, settings, delta=delta))
 
 
 async def _build(
-    ctx: HandlerContext, view: StorageView, issuer: Issuer, settings: CrlSettings, *, delta: bool
+    ctx: HandlerContext, view: StorageView, issuer_id: str, issuer: Issuer, settings: CrlSettings, *, delta: bool
 ) -> bytes:
     """Return the CRL as of one moment. Later revocations change only the last pages, read with the summaries."""
-    authority = issuer.authority
     version = await version_of(view, "index")  # first, because reading a large record yields
-    cache = await view.parsed(f"revoked/{authority}", _new_cache)
-    summaries = await ledger.load_summaries(view, authority)
-    template = await _plan(view, summaries.values(), version, settings, int(ctx.now.timestamp()), delta=delta)
-    since = await _find_delta_start(view, authority, template) if delta else 0
+    cache = await view.parsed(f"revoked/{issuer.authority}", _new_cache)
+    draft = await draft_crl(view, issuer, version, settings, int(ctx.now.timestamp()), delta=delta)
     slot = (delta, issuer.certificate)
-    inputs = (template, settings.disabled, issuer.revocation_algorithm, *summaries.values())
-    if slot not in cache or cache[slot].inputs != inputs:
-        cache[slot] = _Build(inputs)
+    if slot not in cache or cache[slot].draft != draft:
+        cache[slot] = _Build(draft)
     build = cache[slot]
     if build.der:
         return build.der
-    listed = {} if settings.disabled else summaries
-    last_pages = {shard: await ledger.read_page(view, shard, one, one.last_page) for shard, one in listed.items()}
+    last_pages = await draft.read_last_pages(view)
+    key = await load_key(view, issuer)
+    signer = signer_of(ctx, view, key)
+    if key.managed:
+        return await _sign_or_use_earlier(view, issuer_id, build, last_pages, signer, ctx.now.timestamp())
     async with build.lock:
         if not build.der:
-            signer = await load_signer(ctx, view, issuer)
-            pages = await _encode_pages(view, listed, last_pages, since, template.this_update + CLOCK_SKEW_S)
-            build.der = await signer.sign(
-                crl_encoding.sign_pages, template, pages, issuer.certificate, issuer.revocation_algorithm
-            )
+            build.der = await draft.sign(view, last_pages, signer)
     return build.der
 
 
-async def _encode_pages(
-    view: StorageView,
-    summaries: Mapping[str, Revocations],
-    last_pages: Mapping[str, bytes | None],
-    since: int,
-    until: int,
-) -> tuple[bytes, ...]:
-    pages = []
-    for shard, summary in summaries.items():
-        for number in range(1, summary.last_page + 1):
-            is_last = number == summary.last_page
-            page = last_pages[shard] if is_last else await ledger.read_page(view, shard, summary, number)
-            if page is not None:
-                pages.append(crl_encoding.encode_page(page, since=since, until=until))
-                await asyncio.sleep(0)
-    return tuple(pages)
+async def _sign_or_use_earlier(
+    view: StorageView, issuer_id: str, build: _Build, last_pages: LastPages, signer: Signer, now_s: float
+) -> bytes:
+    """Return the current CRL of a managed key or, while the key cannot sign, the latest that has not expired."""
+    draft = build.draft
+    state = (await view.parsed(f"issuers/{issuer_id}", _ManagedCrls))[draft.is_delta]
+    if await _acquire(state.lock):
+        try:
+            if not build.der and abs(now_s - state.failed_at) >= RETRY_S:
+                copy = await crl_copies.find_copy(view, issuer_id, delta=draft.is_delta)
+                state.offer(copy)
+                if copy is None or copy.digest != draft.compute_digest():
+                    copy = CrlCopy.of(draft, await draft.sign(view, last_pages, signer))
+                    state.offer(copy)
+                build.der = copy.der
+        except MANAGED_KEY_ERRORS:
+            state.failed_at = now_s
+        finally:
+            state.lock.release()
+    if build.der:
+        return build.der
+    if state.latest is None or state.latest.expires <= now_s:
+        raise Unavailable(  # without the reason, because the client is anonymous
+            "the issuer's key in the HSM cannot sign now, and no earlier CRL is valid: retry, and see `holdfast"
+            " attention` for the reason"
+        )
+    return state.latest.der
 
 
-async def _plan(
-    view: StorageView,
-    summaries: Collection[Revocations],
-    version: RecordVersion,
-    settings: CrlSettings,
-    now_s: int,
-    *,
-    delta: bool,
-) -> CrlTemplate:
-    """Return the dates and numbers of a CRL."""
-    period = settings.expiry_s - settings.grace_s if settings.auto_rebuild else settings.expiry_s // 4
-    base = now_s - now_s % max(1, period)  # a delta applies to any complete CRL since then
-    configured = ledger.not_ahead(settings.since, now_s)
-    if configured == settings.since:
-        base = max(base, configured)
-    floor = await freshness.load_floor(view, version, now_s)
-    date = max(base, configured, floor, *(ledger.not_ahead(summary.latest, now_s) for summary in summaries))
-    # A restore within the same second lowers the count, but raises the revision.
-    counter = (sum(summary.count for summary in summaries) + version.revision) % (1 << _COUNTER_BITS)
-    return CrlTemplate(
-        entries=(),
-        this_update=date - CLOCK_SKEW_S,
-        next_update=date + settings.expiry_s,
-        number=date << _COUNTER_BITS | counter,
-        base_number=base << _COUNTER_BITS if delta else -1,
-    )
-
-
-async def _find_delta_start(view: StorageView, authority: str, template: CrlTemplate) -> int:
-    """Return the earliest revocation date that a delta CRL must list."""
-    start = (template.base_number >> _COUNTER_BITS) - CLOCK_SKEW_S
-    backdated = await records.find(view, f"upkeep/backdated/{authority}", Backdated) or Backdated()
-    return start if backdated.published < start else 0
+async def _acquire(lock: asyncio.Lock) -> bool:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(_WAIT_S):
+            return await lock.acquire()
+    return False
 
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:

@@ -21,7 +21,7 @@ from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Issuer
 from holdfast.engines.pki.revocation import freshness, ledger
-from holdfast.engines.pki.signers import load_signer
+from holdfast.engines.pki.signers import MANAGED_KEY_ERRORS, load_key, signer_of
 
 REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
 
@@ -107,8 +107,14 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     )
     recent = await view.parsed(issuer_path, _RecentResponses)
     if (body := recent.find(statement)) is None:
-        signer = await load_signer(ctx, view, issuer)
-        body = await signer.sign(_sign_response, statement, is_quick=parse_ca(issuer.certificate).fast_key)
+        key = await load_key(view, issuer)
+        signer = signer_of(ctx, view, key, anonymous=True)
+        try:
+            body = await signer.sign(_sign_response, statement, is_quick=parse_ca(issuer.certificate).fast_key)
+        except MANAGED_KEY_ERRORS:
+            if not key.managed:
+                raise
+            return _error_response(ocsp.OCSPResponseStatus.TRY_LATER)
         recent.add(statement, body)
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 

@@ -4,13 +4,16 @@ import http.client
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from support.ca_histories.history import History
+from support.node.managed_keys import open_hsm
 from support.seeds import select_seeds
+from support.servers.softhsm import make_softhsm
 from support.servers.vault_server import vault_server
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
+pytestmark = [pytest.mark.slow, pytest.mark.requires("vault", "softhsm2")]
 
 SEEDS = select_seeds(2)
 
@@ -30,12 +33,14 @@ def counts() -> Iterator[Counter[str]]:
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.vault_mode(seed % 2 == 0)) for seed in SEEDS])
 async def test_chains_match_vault_and_revocations_are_published(
-    seed: int, vault_address: str, counts: Counter[str]
+    seed: int, vault_address: str, counts: Counter[str], tmp_path: Path
 ) -> None:
+    softhsm = make_softhsm(tmp_path)
     with closing(http.client.HTTPConnection(vault_address, timeout=120)) as vault:
-        history = History(seed, vault, counts)
-        try:
-            await history.run()
-        except Exception:
-            print(*history.steps, sep="\n")
-            raise
+        async with open_hsm(softhsm) as hsm:
+            history = History(seed, vault, counts, softhsm, hsm)
+            try:
+                await history.run()
+            except Exception:
+                print(*history.steps, sep="\n")
+                raise

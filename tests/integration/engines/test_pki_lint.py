@@ -7,8 +7,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.inputs.foreign_x509 import Encoder
+from support.node.core_node import CoreNode
+from support.node.managed_keys import ECDSA, RSA, open_hsm, register
 from support.node.pki import WEB, parsed, pki
+from support.servers.softhsm import make_softhsm
 
+from holdfast.engines.pki import PkiEngine
 from holdfast.engines.pki.encoding import pem
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::ResourceWarning")]  # pkilint leaves its input open
@@ -35,10 +39,28 @@ def lint(tmp_path, capsys):
     return findings
 
 
+ROLE = {**WEB, "key_usage": "DigitalSignature", "allowed_uri_sans": "*", "country": "DE", "ou": "R&D"}
+
+
 @pytest.mark.parametrize("key_type", ["ec", "rsa", "ed25519"])
 async def test_output_has_no_errors(lint, key_type):
-    role = {**WEB, "key_usage": "DigitalSignature", "allowed_uri_sans": "*", "country": "DE", "ou": "R&D"}
-    node = await pki(role, key_type=key_type, common_name="Example Root")
+    await check_output(lint, await pki(ROLE, key_type=key_type, common_name="Example Root"))
+
+
+@pytest.mark.requires("softhsm2")
+@pytest.mark.parametrize("kind", [ECDSA, RSA], ids=["ec", "rsa"])
+async def test_output_of_a_key_in_the_hsm_has_no_errors(lint, kind, tmp_path):
+    async with open_hsm(make_softhsm(tmp_path)) as hsm:
+        node = await CoreNode(engines=[PkiEngine(hsm)], hsm=hsm).bootstrap()
+        await node.ask("update", "sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+        await register(node, "root", kind, grant_to="pki")
+        root = {"managed_key_name": "root", "common_name": "Example Root", "ttl": "87600h"}
+        await node.ask("update", "pki/root/generate/kms", root)
+        await node.ask("update", "pki/roles/r", ROLE)
+        await check_output(lint, node)
+
+
+async def check_output(lint, node):
     urls = ("issuing_certificates", "crl_distribution_points", "ocsp_servers")
     await node.ask("update", "pki/config/urls", {name: f"http://ca.example.com/{name}" for name in urls})
     names = {"alt_names": "ops@a.example.com", "ip_sans": "10.0.0.1,::1", "uri_sans": "https://a.example.com/app"}

@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 from support.node.core_node import CoreNode
+from support.node.managed_keys import ECDSA, RSA, open_hsm, register
 from support.servers.openssh import keygen, sshd
+from support.servers.softhsm import make_softhsm
 
 from holdfast.client.local.node import free_ports
 from holdfast.engines.ssh import SshEngine
@@ -54,6 +56,22 @@ async def test_openssh_accepts_user_and_host_certificates(tmp_path: Path, author
     node.time = time.time()
     await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})
     await node.ask("update", "ssh/config/ca", {"key_type": authority, "key_bits": 2048 if authority == "rsa" else 0})
+    await check_logins(node, tmp_path)
+
+
+@pytest.mark.requires("softhsm2")
+@pytest.mark.parametrize("kind", [RSA, {**ECDSA, "curve": "P521"}], ids=["rsa", "ec"])
+async def test_openssh_accepts_certificates_of_a_key_in_the_hsm(tmp_path: Path, kind: dict[str, object]) -> None:
+    async with open_hsm(make_softhsm(tmp_path)) as hsm:
+        node = await CoreNode(engines=[SshEngine(hsm)], hsm=hsm).bootstrap()
+        node.time = time.time()
+        await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+        await register(node, "ca", kind, grant_to="ssh")
+        await node.ask("update", "ssh/config/ca", {"managed_key_name": "ca"})
+        await check_logins(node, tmp_path)
+
+
+async def check_logins(node: CoreNode, tmp_path: Path) -> None:
     known = (await node.core.handle(node.request("read", "ssh/public_key", token=""))).raw
     assert known is not None
     (tmp_path / "ca.pub").write_bytes(known.body)

@@ -17,10 +17,14 @@ from cryptography.x509.ocsp import OCSPCertStatus
 from support.ca_histories.material import Party, Signed, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
 from support.node.core_node import CoreNode
+from support.node.managed_keys import register
 from support.node.pki import crl, parsed, run_periodic_work
+from support.servers.softhsm import SoftHsm
+from support.servers.softhsm_keys import import_key
 from support.servers.vault_server import TOKEN
 
 from holdfast.auth.cert import CertMethod
+from holdfast.cluster.hsm.processes import Hsm
 from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import InvalidArgument, Unauthenticated
 
@@ -41,9 +45,11 @@ def _imported_id(response: Any) -> str:
 
 
 class History:
-    """counts: receives how often each situation occurred."""
+    """counts: receives how often each situation occurred. hsm: the client of `softhsm`, where half of the keys go."""
 
-    def __init__(self, seed: int, vault: http.client.HTTPConnection, counts: Counter[str]) -> None:
+    def __init__(
+        self, seed: int, vault: http.client.HTTPConnection, counts: Counter[str], softhsm: SoftHsm, hsm: Hsm
+    ) -> None:
         self.steps: list[str] = []
         self._draw = random.Random(seed)
         self._vault = vault
@@ -51,7 +57,10 @@ class History:
         """Vault cannot build the chains of some cycles. The history then continues with the model alone."""
         self._mount = f"pki-{seed}"
         self._counts = counts
-        self._node = CoreNode(engines=[PkiEngine()], methods=[CertMethod()])
+        self._node = CoreNode(engines=[PkiEngine(hsm)], methods=[CertMethod()], hsm=hsm)
+        self._softhsm = softhsm
+        self._draw_for_hsm = random.Random(f"hsm {seed}")
+        """Separate, so that a seed has the same CAs and steps wherever the keys are."""
         self._node.time = time.time()
         self._serials: Counter[Party] = Counter()
         self._certificates: list[Signed] = []
@@ -162,15 +171,27 @@ class History:
             return
         item = self._pending.pop(self._draw.randrange(len(self._pending)))
         if isinstance(item, Party):
-            self._note("import key", item.key_id.hex()[:4])
-            await self._write_both("keys/import", pem_bundle=item.key_pem)
-            self._keys.add(item)
+            await self._import_key(item)
         else:
             self._note("import", item)
             responses = await self._write_both("issuers/import/cert", pem_bundle=item.pem)
             self._issuers[item] = Ids(*map(_imported_id, responses))
             self._waiting = {issuer for issuer in self._waiting if issuer.signer is not item.ca}
         await self._compare_issuers(self._pick_issuer())
+
+    async def _import_key(self, ca: Party) -> None:
+        """Vault's free edition always stores the key."""
+        name = ca.key_id.hex()
+        if self._draw_for_hsm.random() < 0.5:
+            self._note("import key", name[:4])
+            await self._write_both("keys/import", pem_bundle=ca.key_pem)
+        else:
+            self._note("import key into the HSM", name[:4])
+            import_key(self._softhsm, name, ca.key)
+            await register(self._node, name, grant_to="pki")
+            await self._node.ask("update", "pki/keys/generate/kms", {"managed_key_name": name})
+            self._send("POST", f"{self._mount}/keys/import", {"pem_bundle": ca.key_pem})
+        self._keys.add(ca)
 
     def _pick_issuer(self) -> list[Signed]:
         return self._draw.sample(list(self._issuers), min(1, len(self._issuers)))

@@ -41,7 +41,7 @@ async def work(node: CoreNode) -> None:
 
 async def run_periodic_work(node: CoreNode) -> None:
     """Run one period of the engine's work."""
-    periodic = node.periodic_work(PkiEngine())
+    periodic = node.periodic_work(next((one for one in node.engines if isinstance(one, PkiEngine)), PkiEngine()))
     await periodic.step()
     node.time += PkiEngine.period_s
     while await periodic.step():
