@@ -11,6 +11,8 @@ from typing import Any
 from holdfast.common.content_digest import content_digest
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.store import BLOCKING_TEXT
+from holdfast.core.vault_mode.preview import find_impacts
+from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import Data
@@ -26,6 +28,9 @@ MARKER = "holdfast-rollback"
 BUILT_IN = frozenset({"root", "response-wrapping", "control-group", "default-ceiling", MARKER})
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
+_ID_TEMPLATE = re.compile(r"\{\{\s*identity\.(entity\.id|groups\.names\.[^}]*\.id|entity\.aliases\.[^.}]*\.id)\s*\}\}")
+_OWN_ENTITY = "identity/entity/id/{{identity.entity.id}}"
+"""A rule of the default policy. It leads to the caller's own entity, whatever its ID is."""
 _DENY = frozenset({Capability.DENY})
 _TARGET_CAPABILITIES = frozenset({"recover", "scan"})
 """The capabilities that have an effect only in Vault or OpenBao."""
@@ -83,6 +88,19 @@ async def carry_policies(namespace: Area) -> None:
                 namespace.report_left_out("policy", name)
             if denied:
                 await _restrict_foreign(namespace, name, foreign[name], restrictions.denied)
+    await _report_looser_rules(namespace, policies)
+
+
+async def _report_looser_rules(namespace: Area, policies: dict[str, tuple[str, Sequence[Rule]]]) -> None:
+    """Name the policies that grant more with Vault's rules for lists and templates, unless they did so before."""
+    if (await read_setting(namespace.run.snapshot.transaction())).loosens_policies:
+        return
+    changed = {name for name, (text, _) in policies.items() if not is_as_imported(namespace, name, text)}
+    for impact in find_impacts({name: rules for name, (_, rules) in policies.items()}, routes=()):
+        if impact.widens and changed & {impact.policy, impact.with_policy}:
+            together = f", together with the policy {impact.with_policy}" if impact.with_policy else ""
+            reason = f"Vault's rules for {impact.subject}, unlike OpenBao's, also allow {impact.example}{together}"
+            namespace.add(Severity.NOTE, "policy", impact.policy, reason)
 
 
 async def _find_kept(namespace: Area, policies: dict[str, tuple[str, Sequence[Rule]]]) -> dict[str, str]:
@@ -221,7 +239,7 @@ def _report_limits(namespace: Area, name: str, text: str, rules: Sequence[Rule])
     if text == BLOCKING_TEXT:
         reason = "it denies every request in Holdfast, but other policies can override it in Vault: write it there"
         namespace.add(Severity.FAILED, "policy", name, reason)
-    if re.search(r"\{\{\s*identity\.(entity\.id|groups\.names\.[^}]*\.id|entity\.aliases\.[^.}]*\.id)\s*\}\}", text):
+    if _ID_TEMPLATE.search(text.replace(_OWN_ENTITY, "")):
         reason = (
             "its paths contain IDs. An entity, alias or group that Vault did not have gets other paths with its new ID"
         )

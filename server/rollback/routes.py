@@ -139,7 +139,8 @@ def _restricted_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> I
         is_omitted = alternative.via.check is Check.NOT_EXCLUDED and alternative.capability not in rule.capabilities
         if (is_limited or is_omitted) and not alternative.is_read_of_list:
             canonical, path = alternative.paths_for(rule.pattern)
-            if overlap(rule.pattern, canonical) and not includes(rule.pattern, path):
+            is_folder = path.endswith("//")  # a rule for `metadata/NAME/` restricts no secret
+            if overlap(rule.pattern, canonical) and not includes(rule.pattern, path) and not is_folder:
                 yield alternative, canonical, path
     limits_list = rule.list_filter or rule.conditions or rule.min_wrapping_s or rule.max_wrapping_s
     if Capability.DENY in rule.capabilities or (Capability.LIST in rule.capabilities and limits_list):

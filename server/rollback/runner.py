@@ -54,8 +54,11 @@ _OLDER_COPY = "older-copy:vault"
 
 _NEVER_CARRIED = {
     "audit devices and sys/config": "enable or change them in Vault, like the quota settings and lease count quotas",
-    "cubbyholes": "an imported token has the contents that it had at the cutover",
     "identity tokens": "the issuer of a provider, and the access tokens that it issued",
+    "notifications": "Vault has no subscriptions, so it sends no messages to their webhooks",
+}
+_AS_AT_THE_CUTOVER = {
+    "cubbyholes": "an imported token has the contents that it had at the cutover",
     "one-time values": "lockouts, used SSH passwords and TOTP codes, and AWS nonces are as they were at the cutover",
 }
 
@@ -188,16 +191,13 @@ async def _delete_removed(area: Area, selected: Sequence[objects.Kind]) -> None:
 async def _report_limits(root: Area) -> None:
     txn = root.run.snapshot.transaction()
     state = await import_state(txn)
-    for kind, reason in _NEVER_CARRIED.items():
+    is_original_vault = bool(root.run.baseline.objects)
+    for kind, reason in (_NEVER_CARRIED | (_AS_AT_THE_CUTOVER if is_original_vault else {})).items():
         root.add(Severity.NOTE, kind, "", f"not carried: {reason}")
     if not (state.deactivated or state.awaits_activation):
         reason = "the cluster was not deactivated, so Vault lacks any password that it has rotated since the snapshot"
         root.add(Severity.NOTE, "snapshot", "", reason)
-    mode = await read_setting(txn)
-    if mode.strict_rules and not root.run.baseline.objects:
-        reason = "they had OpenBao's stricter rules for lists and templates, so they grant more if the target is Vault"
-        root.add(Severity.NOTE, "policies", "", reason)
-    if not mode.enabled:
+    if not (await read_setting(txn)).enabled:
         reason = (
             "it was off, so policies grant other rights in Vault: see `holdfast operator vault-mode enable -dry-run`"
         )

@@ -124,3 +124,21 @@ def test_a_rewritten_policy_keeps_the_capabilities_that_only_the_target_has() ->
     rules = read('path "kv/*" { capabilities = ["list", "scan"] }\npath "lab/*" { capabilities = ["scan"] }')
     kept, denied = read(render(restrict(rules, index("lab/*"))))
     assert (kept.ignored, denied.ignored, denied.capabilities) == ({"scan"}, set(), {Capability.DENY})
+
+
+@pytest.mark.parametrize(
+    ("pattern", "capability", "expected"),
+    [
+        ("secret/metadata/", "list", set()),
+        ("secret/metadata/shop/", "deny", set()),
+        ("secret/metadata/shop", "deny", {"secret/metadata/shop/"}),
+    ],
+)
+def test_only_a_rule_for_a_secret_is_bypassed_with_a_final_slash(
+    pattern: str, capability: str, expected: set[str]
+) -> None:
+    rules = read(f'path "{pattern}" {{ capabilities = ["{capability}"] }}')
+    everyone = PatternIndex((rule.pattern, rule) for rule in (*rules, *read('path "*" { capabilities = ["read"] }')))
+    via = Via("read metadata/{path...}/", Check.NOT_EXCLUDED)
+    route = Alternative("secret/metadata/{path...}", "secret/metadata/{path...}/", Capability.READ, via, False)
+    assert find_bypasses(rules, everyone, PatternIndex([("secret/metadata/*", route)])) == (expected, set())
