@@ -40,7 +40,12 @@ from holdfast.client.local import free_ports
 pytestmark = [pytest.mark.slow, pytest.mark.vault_mode(True), pytest.mark.requires("curl", "jq")]
 
 SECRET = "secret/data/shop/db"
-TESTED_ELSEWHERE = {"docker": "tests/pods"}
+TESTED_ELSEWHERE = {
+    "docker": "tests/pods",
+    "keep-a-ca-key-in-an-hsm": "tests/e2e",
+    "leave-holdfast": "tests/e2e",
+    "send-audit-logs": "tests/e2e",
+}
 """The recipes that need another environment, with the directory of their tests."""
 
 running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
@@ -118,7 +123,7 @@ def test_every_recipe_is_tested_listed_and_short() -> None:
     for name in pages - tested:
         assert any(f"{name}.md" in file.read_text() for file in (ROOT / TESTED_ELSEWHERE[name]).rglob("*.py")), name
     assert pages == set(re.findall(r"\]\(([\w-]+)\.md\)", (RECIPES / "README.md").read_text()))
-    for name in tested:
+    for name in pages - {"docker"}:
         lines = (RECIPES / f"{name}.md").read_text().splitlines()
         assert len(lines) <= 50, f"{name}: a recipe is under a page long"
         assert "```sh" in lines[:5], f"{name}: the command comes first"
