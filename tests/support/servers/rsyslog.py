@@ -31,6 +31,7 @@ class Rsyslog:
     folder: Path
     port: int
     process: subprocess.Popen[bytes] | None = None
+    configuration: str = _CONFIGURATION
 
     @property
     def socket(self) -> Path:
@@ -43,7 +44,7 @@ class Rsyslog:
     def start(self) -> None:
         found = require("rsyslogd")
         configuration = self.folder / "rsyslog.conf"
-        configuration.write_text(_CONFIGURATION.format(folder=self.folder, port=self.port))
+        configuration.write_text(self.configuration.format(folder=self.folder, port=self.port))
         arguments = [found, "-n", "-f", str(configuration), "-i", str(self.folder / "pid")]
         with (self.folder / "output").open("ab") as output:
             self.process = subprocess.Popen(arguments, stdout=output, stderr=output)
