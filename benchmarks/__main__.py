@@ -14,6 +14,7 @@ from holdfast.benchmarks.calls.command import calls
 from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.events import events
 from holdfast.benchmarks.fleet.command import fleet
+from holdfast.benchmarks.footprint import footprint
 from holdfast.benchmarks.isolation.command import isolation
 from holdfast.benchmarks.notifications import notifications
 from holdfast.benchmarks.overload import overload
@@ -42,6 +43,7 @@ def main() -> None:
       holdfast-bench run get put --server holdfast --server holdfast@HEAD~1
       holdfast-bench calls
       holdfast-bench scale --secrets 100000
+      holdfast-bench footprint
       holdfast-bench browse
       holdfast-bench requests
       holdfast-bench events
@@ -63,6 +65,7 @@ main.add_command(sites)
 main.add_command(run)
 main.add_command(calls)
 main.add_command(scale)
+main.add_command(footprint)
 main.add_command(browse)
 main.add_command(results)
 main.add_command(summary)

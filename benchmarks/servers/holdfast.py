@@ -189,6 +189,10 @@ class StartedHoldfast(Holdfast):
         files = (file for node in self.cluster.nodes for file in node.data_dir.rglob("*"))
         return sum(_allocated(file) for file in files) / _MIB
 
+    def audit_bytes(self) -> int:
+        """Return the size of all nodes' audit logs."""
+        return sum(file.stat().st_size for file in self._folder.glob("*-audit*.log"))
+
     def _start(self) -> None:
         for node in self.cluster.nodes:
             node.start()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from holdfast.benchmarks import results_page, summary
+from holdfast.benchmarks import footprint, results_page, summary
 
 ROOT = Path(__file__).resolve().parents[3]
 MEASUREMENTS = ROOT / "benchmarks" / "MEASUREMENTS.md"
@@ -26,6 +26,12 @@ def test_readme_has_the_measured_headline_figures() -> None:
     opening = summary.format_opening(results_page.parse(MEASUREMENTS.read_text())[0])
     readme = " ".join((ROOT / "README.md").read_text().split())
     assert " ".join(opening.split()) in readme, "copy the first paragraph of benchmarks/RESULTS.md to the README"
+
+
+def test_sizing_figures_are_from_an_idle_machine() -> None:
+    figures = footprint.MARKED.search((ROOT / "docs/operations/sizing.md").read_text())
+    assert figures
+    assert results_page.BUSY not in figures[0], "run `holdfast-bench footprint --write docs/operations/sizing.md`"
 
 
 def test_sizing_examples_assume_no_less_than_the_measured_costs() -> None:
