@@ -7,7 +7,7 @@ response is sent.
 are rate-limited; `RECOVERY`, which is the same for an operation token, except that a failure of all audit devices does
 not stop the action; or none, for what a sealed node must serve. An action marked `alone` is authorized from local
 state, so a node without a quorum can be sealed. If it only reads, it ends with stale reads, because that state may lack
-a revocation.
+a revocation. One with `in_outage` uses local state only when a read barrier fails, and only for a limited time.
 
 A disaster recovery secondary serves no requests (`ClusterRole.check_serving`) but runs actions, because it must be
 operated, sealed and promoted. Token-authorized actions are unavailable during a full copy, when the token data may be
@@ -40,6 +40,7 @@ from holdfast.core.pipeline.postprocess import ignored_parameters_warning
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.plugin.internal.contract import ActionContext, Guard
+from holdfast.core.plugin.internal.node_actions import OutageAccess
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
@@ -72,6 +73,8 @@ machine from locking out share holders. People submit shares far more slowly.
 
 BEGUN_MAX, KEPT_S = 256, 60.0
 """The number of responses that are cached for retries with the same request id, and their lifetime in seconds."""
+
+_BRIEF_BARRIER_S = 1.0
 
 NOBODY = Caller()
 _ROOT_ONLY = "node operations are available only in the root namespace: send the request without a namespace"
@@ -109,6 +112,8 @@ class ActionRunner:
     shield: Shield
     _unauthenticated: deque[tuple[float, str]] = dataclasses.field(default_factory=deque)
     _begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = dataclasses.field(default_factory=dict)
+    _behind_since_s: float | None = None
+    """Since when the read barriers of `_prefer_current` have failed."""
 
     async def handle(self, request: Request, declared: DeclaredAction) -> Response:
         """Run the requested action. Raises the action's errors, and NoLeader.
@@ -116,6 +121,16 @@ class ActionRunner:
         After OutcomeUnknown the action may have run. After any other error that does not come from the action itself,
         it has not run.
         """
+        try:
+            return await self._dispatch(request, declared)
+        except Unavailable:
+            access = declared.action.in_outage
+            if access is None or not access.was_authorized(request):
+                raise
+        finishing = dataclasses.replace(declared.action, run=access.finish)
+        return await self._run(request, dataclasses.replace(declared, action=finishing), NOBODY)
+
+    async def _dispatch(self, request: Request, declared: DeclaredAction) -> Response:
         action = declared.action.select(request)
         declared = dataclasses.replace(declared, action=action)
         if request.wrap_ttl_s:
@@ -376,12 +391,28 @@ class ActionRunner:
             await call.trail.decision()
             return token.caller
 
-        if action is None or not action.alone:
+        if action is not None and action.in_outage is not None:
+            await self._prefer_current(action.in_outage)
+        elif action is None or not action.alone:
             await self.intake.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
             self.intake.check_awake()
         elif not call.request.operation.writes:
             self.intake.check_leader()
         return await self.with_authorization(msgspec.structs.replace(call, approval=waited), decide)
+
+    async def _prefer_current(self, access: OutageAccess) -> None:
+        """Wait briefly until this node is current. Raises Unavailable if its state may be too old to use instead."""
+        consensus = self.intake.consensus
+        try:
+            await consensus.read_barrier(timeout_s=_BRIEF_BARRIER_S)
+            self._behind_since_s = None
+        except Unavailable:
+            now_s = self.intake.runtime.monotonic()
+            if self._behind_since_s is None:
+                self._behind_since_s = now_s
+            if max(consensus.contact().leader_age_s, now_s - self._behind_since_s) > access.stale_s:
+                raise
+        self.intake.check_leader()
 
     def _limit_unauthenticated(self, remote_address: str) -> None:
         """Raise Overloaded if unauthenticated clients exceed the rate limit for key ceremonies."""

@@ -1,6 +1,7 @@
 """Vault's `sys/monitor`: turns repeated reads of the node's log into one streamed response.
 
-Every read is authorized and audited, so the stream ends when its token is revoked or the node is sealed.
+Every read is authorized and audited, so the stream ends when its token is revoked. If the node can no longer do that,
+as when it is sealed, a last page has the lines that say why.
 """
 
 from __future__ import annotations
@@ -41,6 +42,8 @@ async def stream_log(
             while not disconnect.done():
                 body = "".join(f"{line}\n" for line in page["lines"]).encode()
                 await with_stall_timeout(send({"type": "http.response.body", "body": body, "more_body": True}))
+                if page.get("is_last"):
+                    break
                 page = await read(page["after"])
     finally:
         disconnect.cancel()

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import threading
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import Any
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.internal.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.node_actions import OutageAccess
 from holdfast.core.plugin.presentation import NO_FORM
+from holdfast.core.request import Request
 from holdfast.server.sys import sys_mount
 from holdfast.server.telemetry.log_lines import FORMATS, LineHandler, LineSink
 
@@ -26,6 +30,12 @@ _BATCH_S = 0.25
 
 _IDLE_S = 60.0
 """The time after the last read at which lines are no longer buffered."""
+
+STALE_S = 45.0
+"""How long the node's own state authorizes reads without a quorum. With `FINISH_S`, this is a minute."""
+
+FINISH_S = 15.0
+"""How long after an authorized read its connection can still get the lines that explain why the next one fails."""
 
 FollowWorkers = Callable[[LineSink | None], None]
 """Has the node's workers send their log lines to a sink, or with None stop sending them."""
@@ -43,6 +53,8 @@ class LogMonitor:
         """The number, the level and the text in each format."""
         self._count = 0
         self._idle_timer: asyncio.TimerHandle | None = None
+        self._finish_until_s: dict[bytes, float] = {}
+        """By reader."""
 
     def mount(self) -> SystemMount:
         """Return the system mount."""
@@ -59,6 +71,7 @@ class LogMonitor:
             "Read new log lines. Over HTTP, they are streamed.",
             parameters,
             on_leader=False,
+            in_outage=OutageAccess(STALE_S, self._was_authorized, self._finish),
             presentation=NO_FORM,
         )
         return sys_mount("monitor", "This node's log.", PathSpec("", {Operation.READ: read}, "This node's log."))
@@ -71,6 +84,7 @@ class LogMonitor:
 
     async def _read(self, ctx: ActionContext) -> Response:
         self._attach()
+        self._note_reader(ctx.request)
         after, lowest = ctx.data["after"], self._levels[ctx.data["log_level"] or "info"]
         if after is None:
             return Response(data={"lines": [], "after": self._count})
@@ -79,11 +93,29 @@ class LogMonitor:
                 await asyncio.sleep(_BATCH_S)
                 while not any(level >= lowest for _, level, _ in self._after(after)):  # noqa: ASYNC110 - threads log too
                     await asyncio.sleep(_BATCH_S)
+        return Response(data=self._list_lines(ctx))
+
+    def _note_reader(self, request: Request) -> None:
+        now_s = asyncio.get_running_loop().time()
+        self._finish_until_s = {reader: until_s for reader, until_s in self._finish_until_s.items() if until_s > now_s}
+        self._finish_until_s[_identify_reader(request)] = now_s + FINISH_S
+
+    def _was_authorized(self, request: Request) -> bool:
+        until_s = self._finish_until_s.get(_identify_reader(request), 0.0)
+        return isinstance(request.data.get("after"), int) and asyncio.get_running_loop().time() < until_s
+
+    async def _finish(self, ctx: ActionContext) -> Response:
+        await asyncio.sleep(_BATCH_S)  # the cause may be logged just after its effect
+        return Response(data={**self._list_lines(ctx), "is_last": True})
+
+    def _list_lines(self, ctx: ActionContext) -> dict[str, Any]:
+        after = ctx.data["after"]
+        lowest = self._levels[ctx.data["log_level"] or "info"]
         new = self._after(after)
         lines = [texts[ctx.data["log_format"] or "standard"] for _, level, texts in new if level >= lowest]
         if new and (missed := new[0][0] - after - 1):
             lines.insert(0, f"Monitor dropped {missed} logs")
-        return Response(data={"lines": lines, "after": new[-1][0] if new else after})
+        return {"lines": lines, "after": new[-1][0] if new else after}
 
     def _after(self, number: int) -> list[tuple[int, int, Mapping[str, str]]]:
         return [line for line in self._lines.copy() if line[0] > number]
@@ -99,3 +131,7 @@ class LogMonitor:
     def _detach(self) -> None:
         self._handler.attach(is_attached=False)
         self._follow_workers(None)
+
+
+def _identify_reader(request: Request) -> bytes:
+    return hashlib.sha256(f"{request.remote_address} {request.token}".encode(errors="replace")).digest()

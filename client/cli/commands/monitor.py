@@ -31,7 +31,8 @@ def monitor(app: App, log_level: str, log_format: str) -> None:
     """Print a node's new log lines until interrupted.
 
     Requires "read" on sys/monitor. Of several addresses, the first available node is followed. Fails when the token
-    ends, or the node is sealed or stops.
+    ends or the node stops. If the node is sealed, or loses its quorum or its audit devices, the lines that say so are
+    printed first.
 
     \b
     Examples:

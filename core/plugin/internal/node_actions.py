@@ -75,6 +75,18 @@ def _never(response: Response) -> bool:  # noqa: ARG001
 
 
 @dataclass(frozen=True)
+class OutageAccess:
+    """Lets a read that helps to diagnose an outage continue briefly during one."""
+
+    stale_s: float
+    """For how long the node's own state authorizes it, once the node cannot confirm that this state is current."""
+    was_authorized: Callable[[Request], bool]
+    """Returns whether a request continues one that was authorized moments ago."""
+    finish: Run
+    """Responds to such a request, without an audit entry, if the node can no longer authorize or audit it."""
+
+
+@dataclass(frozen=True)
 class Action:
     """Declares a node operation, such as sealing, that runs once and outside any transaction.
 
@@ -99,6 +111,7 @@ class Action:
     without_cluster: Callable[[], Awaitable[None]] | None = None
     recover: Run | None = None
     after_forwarding: Callable[[float], Awaitable[None]] | None = None
+    in_outage: OutageAccess | None = None
 
     def select(self, request: Request) -> Action:
         """Return the form of this action that matches the request's credential."""

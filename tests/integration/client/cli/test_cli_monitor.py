@@ -79,9 +79,10 @@ def test_vault_command_prints_lines(running: Running, tmp_path: Path) -> None:
         log_until_printed(running, output)
 
 
-def test_sealing_ends_the_command(running: Running, tmp_path: Path) -> None:
+def test_sealing_is_printed_and_ends_the_command(running: Running, tmp_path: Path) -> None:
     with monitoring(running, running.token, tmp_path / "output") as process:
         Holdfast(running)("operator seal")
         assert "sealed" in process.communicate(timeout=60)[1]
     running.unseal(running.cluster.nodes[0])
     assert process.returncode == 2
+    assert " sealed" in (tmp_path / "output").read_text()
