@@ -61,9 +61,27 @@ def test_command_manages_tests_and_rotates_a_subscription(tmp_path: Path) -> Non
         assert verify(third, receiver.requests[-1])["type"] == "test"
         with pytest.raises(WebhookVerificationError):
             verify(second, receiver.requests[-1])
+        (tmp_path / "header").write_text("Bearer header-credential\n")
+        holdfast(f"notification write app -url=- -authorization=@{tmp_path}/header", stdin=f"{receiver.url}/credential")
+        assert "none was skipped" in holdfast("notification skip app", code=2).err
+        receiver.answer = lambda request: 410 if b"kv-v2/" in request.body else 200
+        holdfast("kv put secret/a password=newer")
+        eventually(lambda: "status 410" in holdfast("notification list").out, "the subscription is paused")
+        assert receiver.requests[-1].headers["Authorization"] == "Bearer header-credential"
+        holdfast("notification skip app")
+        eventually(lambda: '"waiting": 0' in holdfast("notification read app -format=json").out, "it is skipped")
+        holdfast("notification write app -paused=false")
+        eventually(lambda: verify(third, receiver.requests[-1])["type"] == "gap", "a gap arrives instead")
         holdfast("notification write app -paused=true")
         assert "paused" in holdfast("notification list").out
-        assert "secret/a" in holdfast("notification read app").out
+        shown = holdfast("notification read app").out
+        rows = [line.split() for line in shown.splitlines()]
+        assert all(row in rows for row in (["host", receiver.host], ["types", '["*"]'])), shown
+        assert "secret/a" in shown
+        assert "credential" not in shown
+        for flag, proxied in (("proxied-host", [receiver.host]), ("host", [])):
+            allowed = json.loads(holdfast(f"notification allow -{flag}={receiver.host} -format=json").out)
+            assert (allowed["allowed_hosts"], allowed["proxied_hosts"]) == ([receiver.host], proxied)
         holdfast("notification delete app")
         holdfast("notification read app", code=2)
 

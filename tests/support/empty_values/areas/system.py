@@ -72,11 +72,14 @@ def namespaces(_: Surroundings) -> Area:
 
 
 def notifications(_: Surroundings) -> Area:
-    config = write("sys/notifications/config", allowed_hosts=["127.0.0.1:1"], allowed_networks=["127.0.0.0/8"])
+    hosts = ["127.0.0.1:1"]
+    config = write(
+        "sys/notifications/config", allowed_hosts=hosts, allowed_networks=["127.0.0.0/8"], proxied_hosts=hosts
+    )
     filters = {"paths": ["kv/app"], "types": ["kv-v2/data-write"]}
     subscription = Step(
         "sys/notifications/subscriptions/app$n",
-        {"url": "https://127.0.0.1:1/", "paused": True, **filters},
+        {"url": "https://127.0.0.1:1/", "authorization": "Bearer a", "paused": True, **filters},
         never_cleared=tuple(filters),
     )
     elsewhere = at(subscription, "sys/notifications/subscriptions/other$n").denied(

@@ -1,0 +1,37 @@
+"""Corrections of how notifications are repeated, dropped and reported as failing."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        feature="Audit and monitoring",
+        area="rejected notifications",
+        change="A message that its receiver keeps rejecting is dropped after 24 hours, or after a minute for 400, 413"
+        " and 422, and the subscription stays `failing` until another real message arrives. **It used to be dropped"
+        " after a minute for most failures, and the subscription then looked healthy**",
+        action="Respond with 2xx to the types that a receiver ignores, because a rejected message now holds back the"
+        " others. `holdfast notification skip` drops one",
+        reason="safety",
+        wider_access="",
+        check="your receivers",
+    ),
+    Correction(
+        feature="Audit and monitoring",
+        area="responses to notifications",
+        change="The leader waits 30 s for a response instead of 10, and obeys `Retry-After`. From feature level 8,"
+        " status 410 pauses the subscription",
+        action="",
+        reason="safety",
+        wider_access="",
+        check="your receivers",
+    ),
+    Correction(
+        feature="Audit and monitoring",
+        area="the host of a subscription",
+        change="Reading or listing subscriptions shows each receiver's host",
+        action="If a receiver's host name is its only credential, let it verify the signature",
+        reason="safety",
+        wider_access="Whoever may read or list subscriptions learns their hosts",
+        check="your receivers",
+    ),
+)
