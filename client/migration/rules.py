@@ -132,6 +132,12 @@ def mount_tuning(name: str, type_: str, config: Mapping[str, Any], report: AddFi
         return fields.parameters
     lockout = fields.take("user_lockout_config", {})
     tuning = fields.copy_if_set(*TUNING, "token_type").finish()
+    for key in tuning.get("allowed_managed_keys", ()):
+        reason = (
+            f"its managed key {key} stays in the HSM or KMS, and is not imported: register a PKCS#11 key at"
+            " sys/managed-keys/pkcs11, and write allowed_managed_keys again to grant it"
+        )
+        report(Severity.NOTE, "mount", name, reason)
     if type_ == "approle" and not lockout.get("lockout_threshold"):  # unlike Vault, Holdfast locks no role by default
         lockout = {**lockout, "lockout_threshold": DEFAULT_LOCKOUT["lockout_threshold"]}
     if is_set(lockout) and type_ in WITH_LOCKOUT:

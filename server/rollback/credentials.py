@@ -27,6 +27,9 @@ async def carry_ssh(area: Area) -> None:
         current = (await read_optional(area, "config/ca") or {}).get("public_key", "")
         if current.split()[:2] == ours.get("public", "").split()[:2]:
             return
+        if managed := ours.get("managed"):
+            reason = f"it is the managed key {managed['name']} in the HSM: Vault cannot sign with it"
+            area.add(Severity.NOT_CARRIED, "SSH CA", "config/ca", reason)
         if current and not area.was_imported("ca"):
             area.report_left_out("SSH CA", "config/ca")
             return
@@ -41,7 +44,7 @@ async def carry_ssh(area: Area) -> None:
         if current:
             area.changed("delete", "SSH CA", "config/ca")
             await area.delete("config/ca")
-        if wanted:
+        if wanted and not managed:
             area.changed("create", "SSH CA", "config/ca")
             await area.write("config/ca", {"private_key": ssh_keys.pem_of(ours["private"]), **wanted}, secret=True)
 

@@ -29,14 +29,14 @@ async def carry_pki(area: Area) -> None:
     # Adding or deleting a CA can change Vault's defaults.
     is_same_set = {issuer["issuer_id"] for issuer in present.values()} >= index.issuers.keys()
     is_same_set &= _has_imported_cas(area, index)
-    await _add_keys(area, index, present)
+    left_in_hsm = await _add_keys(area, index, present)
     issuers = {issuer_id: (await records.resolve_issuer(area.view(), issuer_id))[1] for issuer_id in index.issuers}
     await _add_issuers(area, issuers, present)
     await _revoke_certificates(area)
     await _delete_removed(area, index)
     await _configure(area, index, issuers)
     for kind, default in zip(_DEFAULTS, (index.issuer, index.key), strict=True):
-        if default and area.vault_path is not None:
+        if default and default not in left_in_hsm and area.vault_path is not None:
             await carry_object(area, kind, whole=not is_same_set)
     await _carry_acme(area)
     if await area.records("managed"):
@@ -82,8 +82,10 @@ async def _read_issuers(area: Area) -> dict[bytes, Data]:
     return {ssl.PEM_cert_to_DER_cert(issuer["certificate"].strip()): issuer for issuer in issuers}
 
 
-async def _add_keys(area: Area, index: Index, present: dict[bytes, Data]) -> None:
+async def _add_keys(area: Area, index: Index, present: dict[bytes, Data]) -> set[str]:
+    """Import the keys that Vault lacks. Return the IDs of the managed keys among them, which cannot be imported."""
     known = set(await area.list_vault("keys"))
+    left_in_hsm = set()
     for issuer_id, entry in index.issuers.items():
         issuer = (await records.resolve_issuer(area.view(), issuer_id))[1]
         if entry.key_id and (key_id := present.get(issuer.certificate, {}).get("key_id")):
@@ -94,6 +96,11 @@ async def _add_keys(area: Area, index: Index, present: dict[bytes, Data]) -> Non
         with area.carrying("pki key", key_id):
             key = await records.find(area.view(), f"keys/{key_id}", records.Key)
             assert key is not None
+            if key.managed:
+                reason = f"it is the managed key {key.managed.name} in the HSM: Vault signs no certificate or CRL"
+                area.add(Severity.NOT_CARRIED, "pki key", key_id, f"{reason} with it")
+                left_in_hsm.add(key_id)
+                continue
             pem = private_keys.load(key.private).private_bytes(
                 serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
             )
@@ -101,6 +108,7 @@ async def _add_keys(area: Area, index: Index, present: dict[bytes, Data]) -> Non
             area.run.identifiers[key_id] = imported.get("key_id", key_id)
             if area.run.identifiers[key_id] not in known:
                 area.changed("create", "pki key", key_id)
+    return left_in_hsm
 
 
 async def _add_issuers(area: Area, issuers: dict[str, Issuer], present: dict[bytes, Data]) -> None:

@@ -19,10 +19,11 @@ IGNORED: Mapping[str, str] = {
     "license license_path reporting": "Holdfast needs no license",
     "cache_size disable_cache": "node.yaml sets the cache's size in bytes",
     "raw_storage_endpoint introspection_endpoint": "Holdfast has no such endpoint",
+    "kms_library": "managed keys use the one token that `hsm` in node.yaml names",
     "cluster_cipher_suites": "nodes use TLS 1.3 with each other",
     "disable_clustering disable_performance_standby": "every node serves reads and forwards writes to the leader",
     "disable_standby_reads": "a standby confirms with the leader that a read is current",
-    "disable_sealwrap disable_indexing disable_printable_check disable_sentinel_trace sentinel kms_library"
+    "disable_sealwrap disable_indexing disable_printable_check disable_sentinel_trace sentinel"
     " detect_deadlocks imprecise_lease_role_tracking experiments enable_* administrative_namespace_path"
     " allow_audit_log_prefixing unsafe_* replication observations": "Holdfast has no such feature",
     "telemetry.*": "metrics are only scraped, at sys/metrics",

@@ -31,6 +31,11 @@ _SIGNATURE_ALGORITHMS = {
 }
 """The names of Go's x509.SignatureAlgorithm values. For an obsolete algorithm, the key's default is used."""
 
+_MANAGED_KEY = (
+    "the key is a managed key, so its issuers cannot sign: if it is in the nodes' PKCS#11 token, register and grant"
+    " it, and then write managed_key_name to keys/generate/kms"
+)
+
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for a PKI mount."""
@@ -60,7 +65,7 @@ def _translate_keys_and_issuers(scope: Scope) -> Iterator[Step]:
         with scope.translating(_KEY, key_id):
             key = Fields(scope.records.json(f"config/key/{key_id}")).ignore("id")
             if key.take("private_key_type") == "ManagedPrivateKey":
-                scope.leave_out(_KEY, key_id, "the key is a managed key, so its issuers cannot sign")
+                scope.leave_out(_KEY, key_id, _MANAGED_KEY)
                 continue
             yield scope.step(_KEY, key_id, f"import/keys/{key_id}", key.copy("private_key", key_name="name").finish())
     for issuer_id in scope.records.names("config/issuer/"):

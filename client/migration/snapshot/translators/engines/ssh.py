@@ -15,6 +15,11 @@ from holdfast.common.migration.version_table import absent_values
 
 _CA, _ROLE = "ssh CA", "ssh role"
 
+_MANAGED_KEY = (
+    "the CA is a managed key, so the mount cannot sign: if it is in the nodes' PKCS#11 token, register and grant it,"
+    " and then write managed_key_name to config/ca"
+)
+
 _NOT_BEFORE_SINCE_VERSION, _NOT_BEFORE_S = 3, 30
 """The first role version that stores not_before_duration, and the value that earlier versions use."""
 
@@ -32,6 +37,9 @@ def translate(scope: Scope) -> Iterator[Step]:
         if private_key:
             public_key = _read_public_key(scope)
             yield scope.step(_CA, "config/ca", "import/ca", {"private_key": private_key, "public_key": public_key})
+    for name in [name for name in scope.records.names("config/") if "managed_key" in name]:
+        scope.records.ignore(f"config/{name}")
+        scope.leave_out(_CA, "config/ca", _MANAGED_KEY)
     convert = partial(_convert_role, default_issuer, has_rsa_ca=public_key.startswith("ssh-rsa "))
     yield from translate_roles(scope, _ROLE, "roles", "roles", convert)
     if public_key and absent_values("ssh/roles/*", scope.report.version)["allow_empty_principals"]:
