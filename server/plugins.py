@@ -94,6 +94,7 @@ def load(
         KvEngine: (Connections(), build_arn),
         TransitEngine: (hsm,),
         PkiEngine: (hsm,),
+        SshEngine: (hsm,),
         DatabaseEngine: (Connections(host=host),),
     }
     loaded = [Plugin(engine=make(*arguments.get(make, ()))) for make in ENGINES]

@@ -29,19 +29,38 @@ class SigningQueue:
     def __init__(self) -> None:
         self._turns = asyncio.Semaphore(CONCURRENT_MAX)
         self._anonymous_turn = asyncio.Semaphore(1)
-        self._waiting = {False: 0, True: 0}
-        """The admitted signatures, by whether they are anonymous."""
+        self._admitted: dict[bool, set[asyncio.Task[bytes]]] = {False: set(), True: set()}
+        """The waiting and running signatures, by whether they are anonymous."""
         self._completed = 0
         self._failures: dict[bytes, tuple[HoldfastError, float]] = {}
         """The last error and the time of the next attempt, by public key, or for _ALL_KEYS."""
 
     async def run(self, public: bytes, sign: Callable[[], Awaitable[bytes]], *, anonymous: bool) -> bytes:
-        """Return the result of `sign`. Raises its errors, Overloaded, or Unavailable if the HSM hangs."""
+        """Return the result of `sign`. Raises its errors, Overloaded, or Unavailable if the HSM hangs.
+
+        It continues if the caller is cancelled. Otherwise a client that disconnects would end a worker process, and
+        cause another login.
+        """
         self._check_failures(public)
-        if self._waiting[anonymous] >= (ANONYMOUS_WAITING_MAX if anonymous else WAITING_MAX):
+        if len(self._admitted[anonymous]) >= (ANONYMOUS_WAITING_MAX if anonymous else WAITING_MAX):
             raise _overloaded()
+        task = asyncio.create_task(self._wait_and_sign(public, sign, anonymous=anonymous))
+        self._admitted[anonymous].add(task)
+        task.add_done_callback(self._release)
+        return await asyncio.shield(task)
+
+    def clear(self) -> None:
+        """Forget the failures, because the HSM has just worked or the node was unsealed."""
+        self._failures.clear()
+
+    def _release(self, task: asyncio.Task[bytes]) -> None:
+        for tasks in self._admitted.values():
+            tasks.discard(task)
+        if not task.cancelled():
+            task.exception()  # mark as retrieved: the caller may be gone
+
+    async def _wait_and_sign(self, public: bytes, sign: Callable[[], Awaitable[bytes]], *, anonymous: bool) -> bytes:
         completed = self._completed
-        self._waiting[anonymous] += 1
         try:
             async with asyncio.timeout(SIGN_S), self._anonymous_turn if anonymous else nullcontext(), self._turns:
                 return await self._attempt(public, sign)
@@ -51,12 +70,6 @@ class SigningQueue:
             error = Unavailable(f"the HSM cannot be used: it did not respond within {SIGN_S:g} s. Try again later")
             self._pause(_ALL_KEYS, error, PAUSE_S)
             raise error from None
-        finally:
-            self._waiting[anonymous] -= 1
-
-    def clear(self) -> None:
-        """Forget the failures, because the HSM has just worked or the node was unsealed."""
-        self._failures.clear()
 
     async def _attempt(self, public: bytes, sign: Callable[[], Awaitable[bytes]]) -> bytes:
         self._check_failures(public)

@@ -91,7 +91,8 @@ _UNSUPPORTED: Mapping[str, str] = {
     "sys/internal/counters": "see sys/metrics, and activity and entities below sys/internal/counters",
     "sys/internal/inspect": "Holdfast has no equivalent",
     "sys/license": "Holdfast needs no licence",
-    "sys/managed-keys": "only PKCS#11 keys are supported: see sys/managed-keys/pkcs11",
+    # Terraform lists every type, and skips those whose error has the first four words.
+    "sys/managed-keys": "unsupported managed key type: see sys/managed-keys/pkcs11",
     "sys/mfa/method": "configure MFA methods at identity/mfa/method, including those for policies",
     "sys/plugins/runtimes": "plug-ins do not run in containers, so there are no runtimes",
     "sys/policies/egp": "Holdfast has no Sentinel policies",

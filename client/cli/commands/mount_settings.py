@@ -54,8 +54,10 @@ _SETTINGS = (
         default=None,
         help="In Vault mode, accept KV writes to a path that ends in a slash.",
     ),
+    click.option(
+        "--allowed-managed-keys", metavar="NAME", multiple=True, help="A key in the HSM to sign with. Repeatable."
+    ),
     # These are only stored.
-    click.option("--allowed-managed-keys", multiple=True, hidden=True),
     click.option("--delegated-auth-accessors", multiple=True, hidden=True),
     click.option("--force-no-cache", is_flag=True, default=None, hidden=True),
     click.option("--identity-token-key", hidden=True),

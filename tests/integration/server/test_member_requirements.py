@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from support.node.managed_keys import ECDSA
 from support.processes.running import configure, eventually_passes, running_cluster
 from support.servers.softhsm import PIN, make_softhsm
 
@@ -11,7 +12,7 @@ from holdfast.client.local import LocalCluster
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 PLUGIN = "from holdfast.engines.totp import TotpEngine\nclass Codes(TotpEngine):\n    type = 'codes'\n"
-KEYS = ("pki/managed/certificates/web", "transit/keys/aes", "transit/keys/ec")
+KEYS = ("pki/managed/certificates/web", "sys/managed-keys/pkcs11/ca", "transit/keys/aes", "transit/keys/ec")
 
 
 def test_each_member_is_checked_with_its_own_hsm_and_plugins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -48,6 +49,8 @@ def test_each_member_is_checked_with_its_own_hsm_and_plugins(tmp_path: Path, mon
         client.logical.write("transit/versions/aes", {"type": "aes256-gcm96", "hsm": True})
         client.logical.write("transit/versions/ec", {"type": "ecdsa-p256", "hsm": True})
         client.logical.write("pki/managed/certificates/web", {"subject": "CN=web", "hsm": True})
+        managed_key = {"key_label": "ca", "allow_generate_key": True, "any_mount": True, **ECDSA}
+        client.logical.write("sys/managed-keys/pkcs11/ca", managed_key)
         expect({})
 
         node.environment |= empty.environment

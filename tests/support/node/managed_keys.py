@@ -2,14 +2,17 @@
 
 import os
 import subprocess
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
+from support.processes.running import configure
+from support.pytest_plugins.prerequisites import require
 from support.servers.softhsm import PIN, SoftHsm
 
+from holdfast.client.local import LocalCluster
 from holdfast.cluster.hsm import processes, signing_queue
 from holdfast.cluster.hsm.messages import HsmSettings
 from holdfast.cluster.hsm.processes import Hsm
@@ -36,6 +39,17 @@ async def open_hsm(softhsm: SoftHsm) -> AsyncIterator[Hsm]:
             await hsm.stop()
 
 
+def with_hsm(softhsm: SoftHsm, **sections: Any) -> Callable[[LocalCluster], None]:
+    """Return a `prepare` for `running_cluster` that gives every node the token, and these sections of node.yaml."""
+
+    def prepare(cluster: LocalCluster) -> None:
+        for node in cluster.nodes:
+            configure(node, hsm={"module": softhsm.module, "token": softhsm.token, "pin_env": "HSM_PIN"}, **sections)
+            node.environment |= {**softhsm.environment, "HSM_PIN": PIN}
+
+    return prepare
+
+
 async def register(node: CoreNode, name: str, kind: Mapping[str, Any] = ECDSA, *, grant_to: str = "") -> None:
     """Register the key whose label is `name`, and generate it if it is missing. grant_to: an existing mount."""
     await node.ask("update", f"{KEYS}/{name}", {"key_label": name, "allow_generate_key": True, **kind})
@@ -47,8 +61,9 @@ async def register(node: CoreNode, name: str, kind: Mapping[str, Any] = ECDSA, *
 
 def run_pkcs11_tool(softhsm: SoftHsm, *arguments: str) -> str:
     """Run OpenSC's tool, logged in to the token, and return its output."""
+    tool = require("pkcs11-tool")
     login = ["--module", softhsm.module, "--token-label", softhsm.token, "--login", "--pin", PIN]
     environment = {**os.environ, **softhsm.environment}
     return subprocess.run(
-        ["pkcs11-tool", *login, *arguments], env=environment, check=True, capture_output=True, text=True
+        [tool, *login, *arguments], env=environment, check=True, capture_output=True, text=True
     ).stdout
