@@ -29,6 +29,8 @@ unreached:
       - sys/purge-hold/end
       - sys/recovery/*
       - sys/restore-repair/*
+  - reason: It needs an HSM. test_managed_keys.py sends it empty and blank values.
+    parameters: [sys/managed-keys/*]
   - reason: It needs a plugin's executable.
     parameters: [sys/plugins/*]
   - reason: The three parameters are the parts of a signed message, which an empty one invalidates.

@@ -39,6 +39,9 @@ GATED: dict[str, str] = {
     "core.identity.records:Entity.settings_revision": "`Directory` sets it only at the level",
     "core.identity.records:Group.settings_revision": "`Directory` sets it only at the level",
     "core.leases.entries:LeaseEntry.entity_id": "`register` sets it only at the level",
+    "core.mounts.table:MountConfig.granted_managed_keys": "a grant needs a registration, which requires the level",
+    "core.plugin.helpers.crypto.managed_keys:Registration": "`sys/managed-keys/pkcs11` requires the level",
+    "core.plugin.helpers.crypto.managed_keys:ManagedKey": "`resolve` requires the level",
     "core.mounts.table:_Table.writes": "`note_write` returns them only at the level",
     "core.namespaces.table:_Table.writes": "`note_write` returns them only at the level",
     "core.notifications.messages:AttentionItem.name": "`Survey` sets it only at the level",
@@ -74,6 +77,10 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "cluster.hsm.messages:FoundKey",
+    "cluster.hsm.messages:HsmRequest",
+    "cluster.hsm.messages:HsmResponse",
+    "core.plugin.internal.needs:ManagedHsmKey",
     "cluster.replication.reachability:CallBack",
     "cluster.replication.reachability:CalledBack",
     "cluster.replication.reachability:Moved",
