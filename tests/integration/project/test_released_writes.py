@@ -31,7 +31,23 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("sys/notifications/subscriptions/sample", "authorization"): {"authorization": "Bearer a"},
     **{
         Parameter("sys/managed-keys/pkcs11/sample", name): {"key_label": "sample"}
-        for name in ["key_label", "key_id", "allow_generate_key", "mechanism", "curve", "key_bits", "any_mount", "token_label", "library", "slot", "pin", "allow_replace_key", "allow_store_key", "force_rw_session", "max_parallel"]
+        for name in [
+            "key_label",
+            "key_id",
+            "allow_generate_key",
+            "mechanism",
+            "curve",
+            "key_bits",
+            "any_mount",
+            "token_label",
+            "library",
+            "slot",
+            "pin",
+            "allow_replace_key",
+            "allow_store_key",
+            "force_rw_session",
+            "max_parallel",
+        ]
     },
     Parameter("sys/replication/dr/unsent", "detailed"): {"detailed": True},
     Parameter("sys/replication/dr/unsent", "preview"): {"preview": True},
