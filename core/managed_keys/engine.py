@@ -54,7 +54,7 @@ class ManagedKeysEngine:
         operations = {
             Operation.READ: OperationSpec(_read, "Read a managed key's settings, public key and grants."),
             Operation.UPDATE: OperationSpec(
-                self._write, "Register a key in the HSM, or change its settings.", FIELDS, calls_external=True
+                self._write, "Add a key of the HSM, or update its settings.", FIELDS, calls_external=True
             ),
             Operation.DELETE: OperationSpec(self._delete, "Delete a registration. The key stays in the HSM."),
         }
