@@ -197,7 +197,6 @@ def leave(team: Team, target: RaftVault, program: Path, *, is_vault: bool) -> Mo
     old_token = log_in_with_browser(team.holdfast, STAYING).json()["auth"]["client_token"]
     application = set_up_application(team)
     old_user = team.holdfast.read("database/creds/readonly")
-    (shell.home / "password.txt").write_text(NEW_PASSWORD)
     recipe = Recipe("leave-holdfast", shell)
     recipe.replacements |= {"https://vault.example.com:8200": target.url, "vault ": f"{program} "}
     keys = [(f"key share {number} of", share) for number, share in enumerate(team.running.shares[:3], 1)]
@@ -206,11 +205,14 @@ def leave(team: Team, target: RaftVault, program: Path, *, is_vault: bool) -> Mo
     with as_root("recipes/leave-holdfast", team.running.token) as token:
         shell.environment["HOLDFAST_TOKEN"] = token
         preview = run_at_terminal(shell, recipe.block("-dry-run"), keys, 3)
+        run_at_terminal(shell, recipe.block("-dry-run"), keys, 3)  # as after a correction
         assert "secret/" not in target.read("sys/mounts")
         report = run_at_terminal(shell, recipe.block("migrate deactivate"), [("Type yes", "yes"), *keys], 3)
-        recipe.run("password.txt")
+        recipe.run("New password", stdin=f"{NEW_PASSWORD}\n")
         users = team.database.users() - {"shop"}
         run_at_terminal(shell, recipe.block("revoke-leases"), [("Type yes", "yes")], 0)
+        run_at_terminal(shell, "holdfast migrate activate", [("Type yes", "yes")], 0)  # to stay after all
+        shell.run("holdfast read database/creds/readonly")
     assert not recipe.unused
     for node in team.running.cluster.nodes:
         node.kill()
