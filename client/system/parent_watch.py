@@ -5,13 +5,14 @@ never refer to a later process. When the socket closes for any reason, the watch
 exits.
 
 PR_SET_PDEATHSIG is unsuitable because it follows the *thread* that started the child. The watcher runs this file by
-path in isolated mode, so only the standard library may be imported here. Systems without pidfds (non-Linux) are not
-watched.
+path in isolated mode, so only the standard library may be imported here. Systems without pidfds (all but Linux 5.3
+and later) are not watched.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import functools
 import os
 import selectors
@@ -21,6 +22,10 @@ import sys
 import threading
 
 _PIDFD_LINE = b"p"
+
+# The Linux package's Python has no functions for these system calls.
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 
 _ONE_AT_A_TIME = threading.Lock()
 """Ensures that concurrent threads start only one watcher; a second watcher's socket would be closed."""
@@ -35,9 +40,14 @@ def kill_on_exit(pid: int) -> None:
 
     Call this immediately after starting the child, which is unwatched until then. Raises WatcherGone.
     """
-    if sys.platform != "linux" or not hasattr(os, "pidfd_open"):
+    if sys.platform != "linux":
         return
-    pidfd = os.pidfd_open(pid)  # the child is not reaped yet, so the PID is still its own
+    try:
+        pidfd = _call_kernel(_PIDFD_OPEN, pid, 0)  # the child is not reaped yet, so the PID is still its own
+    except OSError as error:
+        if error.errno == errno.ENOSYS:
+            return
+        raise
     try:
         with _ONE_AT_A_TIME:
             watcher = socket.socket(fileno=_watcher())
@@ -49,6 +59,15 @@ def kill_on_exit(pid: int) -> None:
         raise WatcherGone("the watcher of child processes has exited; restart this process") from error
     finally:
         os.close(pidfd)
+
+
+def _call_kernel(number: int, *arguments: int) -> int:
+    import ctypes  # most commands start no child
+
+    result = int(ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (number, *arguments))))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
 
 
 @functools.cache
@@ -86,7 +105,7 @@ def watch(parent: socket.socket) -> None:
                 if not message:
                     for pidfd in running:
                         with contextlib.suppress(ProcessLookupError):
-                            signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+                            _call_kernel(_PIDFD_SEND_SIGNAL, pidfd, signal.SIGKILL, 0, 0)
                     return
                 for pidfd in pidfds:
                     running.add(pidfd)

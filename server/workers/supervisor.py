@@ -15,6 +15,7 @@ import structlog
 
 import holdfast
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.memory_file import create_memory_file
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.outbound.destinations import Status
 from holdfast.core.outbound.fallback_log import Observation
@@ -72,7 +73,7 @@ class Supervisor:
         """The main process's share of the requests in flight."""
         if config.workers:
             size = Usage.shared_bytes(1 + config.workers)
-            self._usage_file = os.memfd_create("holdfast-usage")
+            self._usage_file = create_memory_file("holdfast-usage")
             os.ftruncate(self._usage_file, size)
             self._usage_memory = memoryview(mmap.mmap(self._usage_file, size))
             self.usage = Usage.shared(self._usage_memory, 0)

@@ -20,8 +20,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from holdfast.common.memory_file import create_memory_file
 from holdfast.core.binary.host.catalog import Entry, is_name
 from holdfast.proto.errors import FailedPrecondition
+
+# From linux/fcntl.h. The Linux package's Python lacks these names.
+_F_ADD_SEALS = 1033
+_F_SEAL_SEAL = 1
+_F_SEAL_SHRINK = 2
+_F_SEAL_GROW = 4
+_F_SEAL_WRITE = 8
 
 NO_DIRECTORY = "this node runs no binary plug-ins: set plugin_directory in the configuration of every node"
 
@@ -97,13 +105,12 @@ class Executable:
     """
 
     def __init__(self, settings: Settings, entry: Entry) -> None:
-        self.descriptor = os.memfd_create("plugin", os.MFD_ALLOW_SEALING | os.MFD_CLOEXEC)
+        self.descriptor = create_memory_file("plugin", sealable=True)
         weakref.finalize(self, os.close, self.descriptor)
         with open_file(settings, entry) as source, os.fdopen(self.descriptor, "w+b", closefd=False) as copy:
             shutil.copyfileobj(source, copy)
             copy.seek(0)
-            seals = fcntl.F_SEAL_WRITE | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_SEAL
-            fcntl.fcntl(copy, fcntl.F_ADD_SEALS, seals)
+            fcntl.fcntl(copy, _F_ADD_SEALS, _F_SEAL_WRITE | _F_SEAL_GROW | _F_SEAL_SHRINK | _F_SEAL_SEAL)
             _check_digest(copy, entry)
         if settings.user is not None:
             # Linux lets no process of the same user trace, or read the memory of, a program that it cannot read.
@@ -127,7 +134,7 @@ class Child:
             "user": settings.user,
             "parent": os.getpid(),
         }
-        with os.fdopen(os.memfd_create("request"), "w+") as request:
+        with os.fdopen(create_memory_file("request"), "w+") as request:
             json.dump(values, request)
             request.seek(0)
             self._process = subprocess.Popen(  # noqa: S603 - a fixed script

@@ -10,7 +10,8 @@ import threading
 from holdfast.client.system.parent_watch import kill_on_exit
 
 PARENT = """
-import subprocess, sys, threading, time
+import os, subprocess, sys, threading, time
+del os.pidfd_open  # as in the Linux package
 from holdfast.client.system.parent_watch import kill_on_exit
 def start():  # from a thread that ends: what it started must not end with it
     child = subprocess.Popen([sys.executable, "-I", "-S", "-c", "import time; time.sleep(300)"])
@@ -48,7 +49,8 @@ def test_children_exit_when_parent_gets_sigkill() -> None:
 
 
 CROWD = """
-import subprocess, sys, threading, time
+import os, subprocess, sys, threading, time
+del os.pidfd_open  # as in the Linux package
 from holdfast.client.system.parent_watch import kill_on_exit
 sys.setswitchinterval(1e-6)
 together = threading.Barrier(8)

@@ -129,8 +129,8 @@ def test_a_signal_is_forwarded_whichever_thread_receives_it() -> None:
 
 @pytest.mark.usefixtures("_signals")
 def test_sandbox_may_lack_optional_features(monkeypatch: pytest.MonkeyPatch) -> None:
-    for call in ("pidfd_open", "waitid"):
-        monkeypatch.setattr(os, call, mock.Mock(side_effect=OSError(errno.ENOSYS, "Function not implemented")))
+    for call in ("holdfast.client.system.parent_watch._call_kernel", "os.waitid"):
+        monkeypatch.setattr(call, mock.Mock(side_effect=OSError(errno.ENOSYS, "Function not implemented")))
     app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=math.inf)
     kept = run._Supervisor(app, known, dict, threading.Event(), ["sh", "-c", "exit 3"], "ignore")
     assert kept.run_until_exit({}) == 3
