@@ -40,6 +40,10 @@ def test_systemd_accepts_unit_file(tmp_path: Path) -> None:
     assert (checked.returncode, said) == (0, [])
 
 
+def test_node_is_not_stopped_when_the_kernel_kills_one_of_its_workers(service: configparser.SectionProxy) -> None:
+    assert service["OOMPolicy"] == "continue"
+
+
 @pytest.mark.requires("pidof", "/bin/kill")
 def test_unit_commands_start_and_reload_node_with_sd_notify(service: configparser.SectionProxy) -> None:
     program, *arguments = shlex.split(service["ExecStart"])
