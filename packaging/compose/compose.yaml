@@ -16,9 +16,14 @@ services:
           -d /var/lib/holdfast/data -s /var/lib/holdfast/snapshots /var/lib/holdfast/config
         exec holdfastd --config /var/lib/holdfast/config/node.yaml
     environment:
-      # For the `holdfast` command in the container.
-      HOLDFAST_CACERT: /var/lib/holdfast/config/tls/ca.crt
+      # For the commands `holdfast` and `vault` in the container.
+      VAULT_CACERT: /var/lib/holdfast/config/tls/ca.crt
       HOME: /tmp  # `holdfast login` saves its token in memory, not on the volume
+    # Healthy means unsealed. The engine does not restart an unhealthy container.
+    healthcheck:
+      test: [CMD, holdfast, status]
+      interval: 15s
+      timeout: 10s
     ports: ["127.0.0.1:8200:8200"]
     volumes: ["data:/var/lib/holdfast"]
     tmpfs: ["/tmp:size=64m,mode=1777"]

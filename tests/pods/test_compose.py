@@ -73,7 +73,7 @@ def ctr_run_arguments(service: dict[str, Any]) -> list[str]:
         arguments += ["--mount", f"type=tmpfs,src=tmpfs,dst={target},options=noexec:{options.replace(',', ':')}"]
     arguments += [service.pop("image"), service.pop("container_name"), *service.pop("entrypoint")]
     assert not service.pop("command", None)
-    engine_only = {"memswap_limit", "networks", "ports", "pull_policy", "restart", "stop_grace_period"}
+    engine_only = {"healthcheck", "memswap_limit", "networks", "ports", "pull_policy", "restart", "stop_grace_period"}
     assert service.keys() == engine_only, "translate each new setting"
     return arguments
 
@@ -108,7 +108,11 @@ def test_service_keeps_its_secret_and_certificate_when_containerd_recreates_it(h
     keys = json.loads(inside("holdfast operator init -key-shares=1 -key-threshold=1 -format=json"))
     unseal = f"holdfast operator unseal {keys['unseal_keys_b64'][0]}"
     holdfast = f"env HOLDFAST_TOKEN={keys['root_token']} holdfast"
+    health_check = shlex.join(service["healthcheck"]["test"][1:])
+    assert inside(f"sh -c '{health_check} > /dev/null; echo $?'") == "2"
     inside(unseal)
+    inside(health_check)
+    inside("vault status")
     inside(f"{holdfast} kv put secret/app password=correct-horse")
     snapshot = wait_for(lambda: inside(f"find {VOLUME}/snapshots -name '*.hfsnap'"), "a scheduled snapshot")
     inside(f"{holdfast} operator raft snapshot inspect {snapshot}")

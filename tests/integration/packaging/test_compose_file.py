@@ -15,3 +15,11 @@ def test_image_has_the_current_version_and_is_never_pulled() -> None:
 
 def test_only_the_api_is_published_and_only_on_loopback() -> None:
     assert SERVICE["ports"] == ["127.0.0.1:8200:8200"]
+
+
+def test_ca_is_in_the_variable_that_both_commands_read() -> None:
+    assert SERVICE["environment"]["VAULT_CACERT"].endswith("/tls/ca.crt")
+
+
+def test_service_has_a_health_check() -> None:
+    assert SERVICE["healthcheck"]["test"] == ["CMD", "holdfast", "status"]
