@@ -36,7 +36,7 @@ PATTERNS_MAX = 256
 _GLOBS_MAX = 32
 _GLOB_CHARS_MAX = 256
 
-_HELP = "A stream of the changes to KV secrets, over a WebSocket."
+_HELP = "A stream of the changes to secrets, over a WebSocket."
 
 
 class Selection(Redacted, frozen=True, kw_only=True):

@@ -31,8 +31,9 @@ def events() -> None:
 def subscribe(app: App, event_type: str, namespaces: tuple[str, ...], condition: str) -> None:
     """Print each event as a line of JSON.
 
-    A * in TYPE matches anything. Requires "read" on sys/events/subscribe/TYPE, and "list" and "subscribe" on the paths
-    of the events. Exits with 2 when the stream closes, because events may then be missed.
+    A * in TYPE matches anything, but an engine other than KV must be named, as in 'database/*'. Requires "read" on
+    sys/events/subscribe/TYPE, and "list" and "subscribe" on the paths of the events. Exits with 2 when the stream
+    closes, because events may then be missed.
 
     \b
     Examples:
