@@ -23,8 +23,8 @@ _SHOWN_ONCE = "Give this signing secret to the receiver. It cannot be read again
 def notification() -> None:
     """Send changes and expiry warnings to webhooks and chats.
 
-    A subscription sends KV's change events, and the items that enter or leave `operator attention`. A message never
-    contains a secret's value.
+    A subscription sends events, such as a KV write or a static role's rotation, and the items that enter or leave
+    `operator attention`. A message never contains a secret's value.
 
     \b
     Examples:
@@ -111,7 +111,7 @@ def write(
     \b
     Examples:
       holdfast notification write deploy -url=@url.txt -type='kv-v2/data-*' -path='secret/shop/*'
-      holdfast notification write owners -url=- -message-format=slack -type='attention/*'
+      holdfast notification write owners -url=- -message-format=slack -type='attention/*' -type='expiry/*'
       holdfast notification write deploy -paused=false
     """
     credentials = _read_credentials(app, url=url, authorization=authorization)

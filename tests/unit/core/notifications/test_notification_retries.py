@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry
+from support.node.subscriptions import SUBSCRIBE, grant
 from support.virtual.notified_sites import (
     MANAGE,
     SUBSCRIPTIONS,
@@ -302,3 +303,20 @@ async def test_skip_works_while_paused(inbox: Inbox, site: Site) -> None:
     assert (await inbox.take(), await read_state(site)) == ([], ("paused", 1))
     await site.write(APP, paused=False)
     assert await inbox.take() == [GAP, written("good")]
+
+
+@notified()
+async def test_withheld_messages_share_a_gap_and_leave_no_failure(inbox: Inbox, site: Site) -> None:
+    policy = MANAGE + SUBSCRIBE + grant("secret/*")
+    owner = await create_user(site, "owner", policy)
+    await subscribe(owner, types=["kv*"], paused=True)
+    await put(site, "hr/a", "hr/b", "hr/c", "shop")
+    await asyncio.sleep(2)
+    denial = 'path "secret/data/hr/*" { capabilities = ["deny"] }'
+    await site.write("sys/policies/acl/owner", policy=policy + denial)
+    await site.write(APP, paused=False)
+    assert await inbox.take() == ["app gap access", "app gap access", written("shop")]  # the first is the policy's
+    await site.write("sys/policies/acl/owner", policy=MANAGE)
+    assert (await inbox.take(), await read_state(site)) == ([], ("failing", 0))
+    await site.write("sys/policies/acl/owner", policy=policy)
+    assert (await inbox.take(), await read_state(site)) == (["app gap access"], ("active", 0))
