@@ -44,6 +44,7 @@ TESTED_ELSEWHERE = {
     "docker": "tests/pods",
     "keep-a-ca-key-in-an-hsm": "tests/e2e",
     "leave-holdfast": "tests/e2e",
+    "redeploy-after-a-rotation": "tests/e2e",
     "send-audit-logs": "tests/e2e",
 }
 """The recipes that need another environment, with the directory of their tests."""

@@ -77,7 +77,7 @@ def without_some_types() -> Iterator[None]:
     with (
         mock.patch.object(kinds, "ENGINES", {name: item for name, item in kinds.ENGINES.items() if name != "totp"}),
         mock.patch.object(kinds, "AUTH_METHODS", {"userpass": kinds.AUTH_METHODS["userpass"]}),
-        mock.patch.object(kinds, "_DATABASE_PLUGINS", frozenset()),
+        mock.patch.object(kinds, "database_drivers", mock.Mock(DRIVERS={})),
     ):
         yield
 
