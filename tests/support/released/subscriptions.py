@@ -84,7 +84,7 @@ def check_backlog(node: Node, receiver: WebhookReceiver, facts: dict[str, Any], 
 
 def check_paused_chat(node: Node, receiver: WebhookReceiver, facts: dict[str, Any]) -> None:
     def find_write() -> list[bool]:
-        return ["apps/data/web" in json.loads(message.body)["text"] for message in list_messages(receiver, "chat")]
+        return ["apps/web" in json.loads(message.body)["text"] for message in list_messages(receiver, "chat")]
 
     assert list_messages(receiver, "chat") == []
     node.write(f"team/{SUBSCRIPTIONS}/chat", paused=False)
