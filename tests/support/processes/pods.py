@@ -19,6 +19,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import uuid
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,23 +30,49 @@ from support.servers.kube_server import KubeServer
 
 _CLONE_NEWNET = 0x40000000
 _NETWORK = "192.0.2"  # reserved for documentation
+GATEWAY = f"{_NETWORK}.1"
+"""The address at which pods reach the test's own servers."""
+_SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 @contextlib.contextmanager
-def private_network() -> Iterator[None]:
-    """Move this thread, and the processes that it starts, to a new network with a bridge for pods."""
+def new_network() -> Iterator[None]:
+    """Move this thread, and the processes that it starts, to a new network that has only loopback."""
     libc = ctypes.CDLL(None, use_errno=True)
     with Path("/proc/thread-self/ns/net").open("rb") as original:
         assert libc.unshare(_CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
         try:
-            _ip("link set lo up", "link add pods up type bridge", f"address add {_NETWORK}.1/24 dev pods")
+            _ip("link set lo up")
             yield
         finally:
             assert libc.setns(original.fileno(), _CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
 
 
+@contextlib.contextmanager
+def private_network() -> Iterator[None]:
+    """Like `new_network`, with a bridge for pods."""
+    with new_network():
+        _ip("link add pods up type bridge", f"address add {GATEWAY}/24 dev pods")
+        yield
+
+
 def _ip(*commands: str, prefix: tuple[str, ...] = ()) -> None:
     subprocess.run([*prefix, require("ip"), "-batch", "-"], input="\n".join(commands), text=True, check=True)
+
+
+class PodNetwork:
+    """The addresses and DNS names of the pods that can reach each other."""
+
+    def __init__(self, folder: Path) -> None:
+        self.numbers = itertools.count(2)
+        self.hosts_file = folder / "hosts"
+        self._records: dict[str, list[str]] = {}
+
+    def publish(self, domain: str, lines: list[str]) -> None:
+        """Replace a domain's lines in the file that every pod has as /etc/hosts."""
+        self._records[domain] = lines
+        self.hosts_file.write_text("".join(f"{line}\n" for lines in self._records.values() for line in lines))
+        self.hosts_file.chmod(0o644)
 
 
 @dataclass
@@ -101,10 +128,11 @@ class Pod:
 class StatefulSet:
     """Creates and deletes the pods of a StatefulSet that is stored in an API server. Use it in `private_network`."""
 
-    def __init__(self, api: KubeServer, namespace: str, name: str, folder: Path) -> None:
+    def __init__(
+        self, api: KubeServer, namespace: str, name: str, folder: Path, network: PodNetwork | None = None
+    ) -> None:
         self._api, self._namespace, self._name, self._folder = api, namespace, name, folder
-        self._numbers = itertools.count(2)
-        self._hosts = folder / "hosts"
+        self._network = network or PodNetwork(folder)
         self.pods: dict[int, Pod] = {}
         importlib.import_module("holdfast.server.lifecycle")  # caches the bytecode, which a pod cannot write
 
@@ -142,12 +170,20 @@ class StatefulSet:
     def delete_volume(self, ordinal: int) -> None:
         shutil.rmtree(self._folder / f"data-{self._name}-{ordinal}")
 
+    def refresh_secret_volumes(self) -> None:
+        """Give the running pods the current content of their Secrets, as the kubelet does periodically."""
+        for pod in self.pods.values():
+            spec = pod.template["spec"]
+            for volume in spec["volumes"]:
+                if "secret" in volume:
+                    self._fill_volume(volume, pod.log.parent / volume["name"], spec["securityContext"]["fsGroup"])
+
     def close(self) -> None:
         for ordinal in list(self.pods):
             self.kill(ordinal)
 
     def _create(self, ordinal: int, spec: dict[str, Any]) -> None:
-        name, number = f"{self._name}-{ordinal}", next(self._numbers)
+        name, number = f"{self._name}-{ordinal}", next(self._network.numbers)
         folder = self._folder / f"{name}.{number}"
         folder.mkdir()
         sandbox = subprocess.Popen(
@@ -163,6 +199,7 @@ class StatefulSet:
         # bwrap drops the right to kill another user's processes, so an outer PID namespace ends them with this one.
         outer = ["setpriv", "--pdeathsig=KILL", "unshare", "--pid", "--kill-child", "--mount-proc"]
         volumes = self._create_volumes(pod, spec, folder)
+        self._write_credentials(pod, folder / "serviceaccount")
 
         def runtime(container: dict[str, Any]) -> list[str]:
             isolation = [require("bwrap"), "--unshare-pid", "--as-pid-1", *self._mounts(container, volumes, folder)]
@@ -189,13 +226,20 @@ class StatefulSet:
         return ["--clearenv", *(word for item in values.items() for word in ("--setenv", *item))]
 
     def _publish_names(self, service: str) -> None:
-        """Write the DNS records of the headless Service into the file that every pod has as /etc/hosts."""
+        """Publish the DNS records of the headless Service."""
         spec = self.read("services", service)["spec"]
         assert (spec["clusterIP"], spec["publishNotReadyAddresses"]) == ("None", True)
         domain = f"{service}.{self._namespace}.svc.cluster.local"
         selected = [pod for pod in self.pods.values() if selects(spec["selector"], pod)]
-        self._hosts.write_text("".join(f"{pod.address} {pod.name}.{domain} {domain}\n" for pod in selected))
-        self._hosts.chmod(0o644)
+        self._network.publish(domain, [f"{pod.address} {pod.name}.{domain} {domain}" for pod in selected])
+
+    def _write_credentials(self, pod: Pod, folder: Path) -> None:
+        spec = pod.template["spec"]
+        _writable(folder, spec["securityContext"]["fsGroup"])
+        token = self._api.token(spec["serviceAccountName"], namespace=self._namespace)
+        for name, text in {"ca.crt": self._api.ca_pem, "token": token}.items():
+            (folder / name).write_text(text)
+            (folder / name).chmod(0o640)
 
     def _create_volumes(self, pod: Pod, spec: dict[str, Any], folder: Path) -> dict[str, Path]:
         group = pod.template["spec"]["securityContext"]["fsGroup"]
@@ -211,7 +255,8 @@ class StatefulSet:
         (folder / "host.conf").write_text("multi on\n")
         (folder / "host.conf").chmod(0o644)
         binds = [
-            ("--ro-bind", str(self._hosts), "/etc/hosts"),
+            ("--ro-bind", str(self._network.hosts_file), "/etc/hosts"),
+            ("--ro-bind", str(folder / "serviceaccount"), _SERVICE_ACCOUNT),
             ("--ro-bind", str(folder / "host.conf"), "/etc/host.conf"),
         ]
         for mount in container["volumeMounts"]:
@@ -228,18 +273,20 @@ class StatefulSet:
         return [*arguments, *(["--remount-ro", "/"] if read_only else []), "--chdir", "/"]
 
     def _fill_volume(self, volume: dict[str, Any], folder: Path, group: int) -> Path:
-        """Create a volume with the layout, owner and modes that the kubelet gives it under `fsGroup`."""
+        """Create or update a volume, with the layout, owner and modes that the kubelet gives it under `fsGroup`."""
         if "emptyDir" in volume:
             return _writable(folder, group)
         source = volume["secret"]
         data = self.read("secrets", source["secretName"])["data"]
         files = {key: base64.b64decode(value) for key, value in data.items()}
-        version = _writable(_writable(folder, group) / "..version", group)
-        (folder / "..data").symlink_to(version.name)
+        version = _writable(_writable(folder, group) / f"..{uuid.uuid4()}", group)
         for key, content in files.items():
             (version / key).write_bytes(content)
             (version / key).chmod(source["defaultMode"] | 0o440)
-            (folder / key).symlink_to(f"..data/{key}")
+            if not (folder / key).is_symlink():
+                (folder / key).symlink_to(f"..data/{key}")
+        (folder / "..data_tmp").symlink_to(version.name)
+        (folder / "..data_tmp").replace(folder / "..data")
         return folder
 
 

@@ -42,21 +42,21 @@ class KubeServer:
         with urllib.request.urlopen(request, context=trust, timeout=30) as answer:
             return bytes(answer.read())
 
-    def write_kubeconfig(self, file: Path) -> Path:
-        """Write the administrator's kubeconfig, and return its path."""
+    def write_kubeconfig(self, file: Path, token: str = ADMIN) -> Path:
+        """Write a kubeconfig, by default the administrator's, and return its path."""
         cluster = {"server": self.url, "certificate-authority-data": base64.b64encode(self.ca_pem.encode()).decode()}
         kubeconfig = {
             "current-context": "test",
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
             "clusters": [{"name": "test", "cluster": cluster}],
-            "users": [{"name": "test", "user": {"token": ADMIN}}],
+            "users": [{"name": "test", "user": {"token": token}}],
         }
         file.write_text(json.dumps(kubeconfig))
         return file
 
-    def token(self, account: str, audience: str = "") -> str:
-        """Create a service account in the default namespace, and return a token for it."""
-        accounts = "/api/v1/namespaces/default/serviceaccounts"
+    def token(self, account: str, audience: str = "", namespace: str = "default") -> str:
+        """Create a service account unless it exists, and return a token for it."""
+        accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         try:
             self.ask(accounts, {"metadata": {"name": account}})
         except urllib.error.HTTPError as error:

@@ -1,0 +1,1 @@
+"""External Secrets and cert-manager against the Helm chart and a real API server: `make test-controllers`."""
