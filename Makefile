@@ -219,6 +219,10 @@ test-pods: dev ## build the image, and operate the Helm chart under a real kubel
 	@tests/pods/build-images $(VENV)
 	@$(PYTEST) --no-skips --timeout 1800 tests/pods
 
+test-controllers: dev ## build External Secrets and cert-manager, and run their recipes against the Helm chart through outages (root; needs Go)
+	@tests/clients/kubernetes/install $(VENV)
+	@$(PYTEST) --no-skips --timeout 1800 tests/controllers
+
 test-azure-clients: dev ## install Azure's Java and JavaScript SDKs and az, and run them through restores and failovers
 	@tests/clients/azure/install $(VENV)
 	@$(PYTEST) --no-skips --timeout 900 tests/azure_clients

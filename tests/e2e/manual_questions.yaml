@@ -7,7 +7,9 @@ dynamic postgres credentials: secrets-engines/database
 rotate the root password of mysql: secrets-engines/database
 give my Kubernetes pod a secret: kubernetes-application
 install with helm: operations/kubernetes$
-external secrets operator: kubernetes-recipes
+external secrets operator: kubernetes-external-secrets
+cert-manager issuer: kubernetes-cert-manager
+vault secrets operator: kubernetes-untested|kubernetes-recipes
 configure k8s service account auth: auth-methods/jwt|kubernetes-application
 why is my node sealed: sealed-node|automatic-sealing
 how to unseal vault after a reboot: sealed-node|operations/start|auto-unseal$

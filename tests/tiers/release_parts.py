@@ -254,6 +254,7 @@ PARTS = {
     "programs": "make test-programs PROGRAMS=",
     "dist": "make check-dist IMAGES='amd64 arm64'",
     "pods": "make test-pods",
+    "controllers": "make test-controllers",
     "systemd": "make test-systemd",
     "calls": "make bench-calls",
     "speed": "make bench-release",

@@ -4,7 +4,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-SEPARATE_SUITES = ("artifacts", "azure_clients", "pods", "programs", "systemd")
+SEPARATE_SUITES = ("artifacts", "azure_clients", "controllers", "pods", "programs", "systemd")
 """The suites that CI omits, because they start a contained machine or need large installs."""
 
 

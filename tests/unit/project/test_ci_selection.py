@@ -57,7 +57,7 @@ def test_ci_runs_every_suite_without_its_exhaustive_tests() -> None:
     assert f'-m "{MARKERS}"' in command
     assert "--tier" not in command
     suites = {file.relative_to(ROOT).parts[1] for file in tracked("tests/*/test_*.py")}
-    in_release_check = {"artifacts", "azure_clients", "pods", "programs", "systemd"}
+    in_release_check = {"artifacts", "azure_clients", "controllers", "pods", "programs", "systemd"}
     assert set(re.findall(r"tests/(\w+)", command)) == suites - in_release_check
 
 
