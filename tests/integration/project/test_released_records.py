@@ -92,6 +92,7 @@ NOT_STORED: set[str] = {
     "cluster.raft.messages:Recovery",
     "server.service.checks:FailedCheck",
     "core.request:Request",
+    "core.watch.event_source:Gap",
     "server.config:NodeConfig",
     "server.members.forwarding:_ForwardedRequest",
     "server.members.nearer_leader:Delay",
