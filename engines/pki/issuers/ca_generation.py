@@ -11,6 +11,7 @@ from cryptography import x509
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -403,6 +404,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, Key]:
         managed = Key.from_managed(await resolve_managed_key(ctx, view))
         return await issuer_endpoints.add_managed_key(ctx, view, managed, data["key_name"]), managed
     if names_managed_key(ctx):  # Vault ignores it, and stores a key that was meant to stay in the HSM
+        (await view.feature_level()).require(FeatureLevel.V0_9, "a managed key")
         raise InvalidArgument(
             "a managed key needs a path that ends in kms. Once the mount has it, key_ref names it like any other key",
             field="managed_key_name" if data["managed_key_name"] else "managed_key_id",

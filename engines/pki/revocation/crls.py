@@ -129,7 +129,7 @@ async def _sign_or_use_earlier(
     if state.latest is None or state.latest.expires <= now_s:
         raise Unavailable(  # without the reason, because the client is anonymous
             "the issuer's key in the HSM cannot sign now, and no earlier CRL is valid: retry, and see `holdfast"
-            " attention` for the reason"
+            " operator attention` for the reason"
         )
     return state.latest.der
 
