@@ -58,6 +58,10 @@ GATED: dict[str, str] = {
     "core.request:Login.claimed_name": "never stored: a login that awaits MFA is stored without it",
     "core.strict_requests.state:_Setting": "`sys/config/strict-requests` requires the level",
     "core.tokens.entries:TokenEntry.creators": "`creators_of` returns them only at the level",
+    "engines.pki.records:Key.managed": "`managed_keys.resolve` requires the level",
+    "engines.pki.revocation.crl_copies:CrlCopy": "only an issuer with a managed key has one",
+    "engines.pki.revocation.crl_copies:CrlStatus": "only an issuer with a managed key has one",
+    "engines.ssh.authorities:Authority.managed": "`managed_keys.resolve` requires the level",
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
@@ -92,6 +96,7 @@ NOT_STORED: set[str] = {
     "cluster.raft.messages:Recovery",
     "server.service.checks:FailedCheck",
     "core.request:Request",
+    "engines.pki.x509_builder:SigningCa",
     "core.watch.event_source:Gap",
     "server.config:NodeConfig",
     "server.members.forwarding:_ForwardedRequest",

@@ -19,7 +19,21 @@ EXEMPT: dict[Parameter, str] = {}
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
 
+_MANAGED_KEY_ROUTES = (
+    *(f"pki/{prefix}/sample" for prefix in ("root/generate", "root/rotate", "intermediate/generate", "keys/generate")),
+    *(f"pki/issuers/generate/{kind}/sample" for kind in ("root", "intermediate")),
+    "pki/intermediate/cross-sign",
+    "ssh/config/ca",
+    "ssh/issuers/import",
+    "ssh/issuers/import/sample",
+)
+
 ACTIONS: dict[Parameter, dict[str, object]] = {
+    **{
+        Parameter(route, name): {name: "unused"}
+        for route in _MANAGED_KEY_ROUTES
+        for name in ("managed_key_name", "managed_key_id")
+    },
     **{
         Parameter(f"sys/replication/{mode}/secondary/update-primary", "update_primary_addrs"): {
             "update_primary_addrs": ["127.0.0.1:1"],
