@@ -93,8 +93,9 @@ def test_application_gets_each_new_password(running: Running, tmp_path: Path) ->
         member = create_shell(running, tmp_path, log_in_reader(running, "recipes/redeploy-after-a-rotation"))
         recipe = Recipe("redeploy-after-a-rotation", member)
         recipe.replacements = {"deploy.example.com": "localhost", "0.0.0.0": "127.0.0.1", "8443": str(port)}
+        recipe.replacements[" -type="] = " -receiver-ca=hook-ca.pem -type="
         assert '"sudo"' not in recipe.block("capabilities")
-        recipe.run("notification write", "notification write")
+        recipe.run("notification write", "notification write")  # a repetition keeps the secret usable
         policy = {"shop": 'path "database/static-creds/shop" { capabilities = ["read"] }'}
         application = create_shell(running, tmp_path, log_in_with(running, "shop", policy))
         stack.enter_context(run_hook(recipe.block("class Hook"), application, port))

@@ -83,6 +83,8 @@ def test_every_node_sends_the_same_event_without_the_value(running: Running) -> 
     assert events[0]["data"]["event"]["metadata"] == {
         "current_version": "1",
         "oldest_version": "0",
+        "added_version": "1",
+        "value_changed": "true",
         "modified": "true",
         "operation": "data-write",
         "path": "secret/data/app/é",
