@@ -91,6 +91,14 @@ def test_search_finds_the_answer_to_most_questions_and_no_design_page(page, addr
     assert page.evaluate(_SEARCH_ALL, ["", "how do I", "\\ ( [ *", "密码", "q" * 10_000]) == [[]] * 5
 
 
+@pytest.mark.parametrize("question", ["inject secrets into pod", "kubernetes operator", "mount a secret in a pod"])
+def test_search_ranks_the_tested_ways_into_kubernetes_above_the_untested(page, address, question):
+    page.goto(f"{address}search.html")
+    (names,) = page.evaluate(_SEARCH_ALL, [question])
+    above = names[: names.index("docs/operations/kubernetes-untested")]
+    assert {"docs/getting-started/kubernetes-application", "docs/operations/kubernetes-external-secrets"} <= set(above)
+
+
 def test_search_works_without_a_server_and_shows_markup_as_text(browser, site):
     page = browser.new_page()
     page.goto(f"{(site / 'search.html').as_uri()}?q=<img src=x> constructor (snapshot")
