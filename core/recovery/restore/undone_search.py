@@ -57,7 +57,7 @@ _API_PATHS = {
 }
 """For the records of the core that belong to no named object, if their API path is not `sys/<area>/`."""
 
-_ACCESS_AREAS = ("identity", "policy", "network")
+_ACCESS_AREAS = ("identity", "policy", "network", "managed-keys")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -172,7 +172,7 @@ class UndoneSearch:
                 lookup=(Operation.READ, scope.path + ("sys/auth" if is_auth else "sys/mounts")),
                 record=scope.shared(MOUNTS_NAME),
                 entry=uuid,
-                affects_access=is_auth,
+                affects_access=is_auth or _revives_grant(mount, replaced.by_uuid.get(uuid, mount)),
             )
             if replaced.by_uuid.get(uuid) != restored.by_uuid.get(uuid) or replaced.path_by_uuid[uuid] != path:
                 await self._compare_entry(change)
@@ -298,3 +298,8 @@ class UndoneSearch:
             if is_disabled and await replace(change, was_disabled=True).is_open(self.snapshot.begin()):
                 change = replace(change, was_disabled=True)
         self._changes[change.record, ""] = change
+
+
+def _revives_grant(restored: Mount, replaced: Mount) -> bool:
+    """Return whether a mount may sign again with a managed key that was withdrawn from it."""
+    return not set(restored.config.granted_managed_keys) <= set(replaced.config.granted_managed_keys)

@@ -111,10 +111,9 @@ async def _find_by_public_key(view: StorageView, key: ManagedKey) -> Registratio
     if (located := await _locate(view)) is None:
         return None
     txn, scope, mount = located
-    if key.name in mount.config.granted_managed_keys:  # the usual case, which needs no listing
-        named = await _read(txn, scope, key.name)
-        if named is not None and named.public == key.public:
-            return named
+    named = await _read(txn, scope, key.name) if key.name else None
+    if named is not None and named.public == key.public and named.is_granted(key.name, mount):
+        return named  # the usual case, which needs no listing
     return next((other for other in (await _read_granted(view)).values() if other.public == key.public), None)
 
 
