@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -41,8 +42,11 @@ EVENT_PATHS: Mapping[str, EventPaths] = {
 
 _KV_ROUTES = tuple({route for paths in EVENT_PATHS.values() if paths.version == "2" for route in paths.routes})
 
-_PLACEHOLDER = "_"
-"""Stands for any name."""
+_PLACEHOLDER = "~"
+_DEEP_PLACEHOLDER = "~/~/~"
+"""They stand for any name."""
+
+_STARTS_MAX = 8
 
 _NO_TIME = datetime.fromtimestamp(0, UTC)
 
@@ -103,8 +107,14 @@ def _list_common_paths(base: str, paths: EventPaths, glob: str, pattern: str) ->
                 yield route
         elif rule_positions := rule.consume(base + route):
             positions = selector.consume(base + route) | (selector.consume(base) if has_short_form else set())
-            if name := _find_common_name(selector, positions, rule, rule_positions):
+            starts = itertools.product(sorted(positions), sorted(rule_positions))
+            names = (_find_common_name(selector, rule, *start) for start in itertools.islice(starts, _STARTS_MAX))
+            for name in dict.fromkeys(filter(None, names)):
                 yield route + name
+                deeper = name.replace(_PLACEHOLDER, _DEEP_PLACEHOLDER)  # a rule with "+" may hide only one depth
+                is_selected = any(selector.matches(base + start + deeper) for start in (route, ""))
+                if deeper != name and is_selected and rule.matches(base + route + deeper):
+                    yield route + deeper
 
 
 class _Wildcard(enum.Enum):
@@ -164,9 +174,9 @@ def _parse_pattern(pattern: str) -> _Matcher:
     return _Matcher(tokens)
 
 
-def _find_common_name(first: _Matcher, first_positions: set[int], second: _Matcher, second_positions: set[int]) -> str:
+def _find_common_name(first: _Matcher, second: _Matcher, first_position: int, second_position: int) -> str:
     """Return a name without an empty segment that completes both, or "". Where both have a wildcard, it is filled."""
-    pending = [(one, other, "") for one in sorted(first_positions)[::-1] for other in sorted(second_positions)[::-1]]
+    pending = [(first_position, second_position, "")]
     seen = set()
     while pending:
         one, other, name = pending.pop()
@@ -180,9 +190,9 @@ def _find_common_name(first: _Matcher, first_positions: set[int], second: _Match
         character = next((token for token in tokens if isinstance(token, str)), _PLACEHOLDER)
         if character == "/" and is_segment_empty:
             continue
-        pending += [
+        pending += [  # the last is tried first, and stays in a wildcard
             (next_one, next_other, name + character)
-            for next_one in sorted(first.step([one], character))
-            for next_other in sorted(second.step([other], character))
+            for next_one in sorted(first.step([one], character), reverse=True)
+            for next_other in sorted(second.step([other], character), reverse=True)
         ]
     return ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import NamedTuple
@@ -70,6 +70,10 @@ class OwnerAccess:
     network_rules: frozenset[tuple[str, bool]] = frozenset()
     """The path of each enforced rule from the root namespace, and whether it allows the owner's address."""
     expires: datetime = NEVER
+    deciding_acls: Sequence[Acl] | None = None
+    """The policies, if they alone decide the events of the subscription's own namespace. Empty for a root token."""
+    verdicts: dict[tuple[str, str], bool] = field(default_factory=dict)
+    """By type and folder in that namespace, where no rule tells the folder's entries apart."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -146,15 +150,23 @@ class OwnerAdmission:
             expires = min(expires, break_glass_end)
         if not admitted:
             return OwnerAccess(loss=Loss.RIGHTS, expires=expires)
+        reads = next(iter(admitted.values()))
+        acls = [one.acl for one in policies if one.acl is not None]
+        has_other_checks = (
+            reads[0].target.is_guarded
+            or any(acl.has_list_filters for acl in acls)
+            or not isinstance(self.requests.admission.policy, StoredPolicies)
+        )
         return OwnerAccess(
             event_types=frozenset(admitted.keys() - {ATTENTION_ROUTE}),
             has_attention=ATTENTION_ROUTE in admitted,
-            guards=[self._to_guard(read) for read in next(iter(admitted.values()))],
+            guards=[self._to_guard(read) for read in reads],
             rules=frozenset(rule for one in policies for rule in one.rules),
             granting_patterns=sorted(rule.pattern for rule in policies[0].rules if rule.granted_types),
             reaching_patterns=policies[0].reaching_patterns,
             network_rules=frozenset() if has_break_glass else await _list_network_rules(txn, scope, address),
             expires=expires,
+            deciding_acls=None if has_other_checks else acls,
         )
 
     async def _summarize_policies(
@@ -163,7 +175,7 @@ class OwnerAdmission:
         policies = self.requests.admission.policy
         prefix = token.scope.path
         if ROOT_POLICY in token.entry.policies or not isinstance(policies, StoredPolicies):
-            return _PolicySummary([EventRule(f"{prefix}*", frozenset("*"))], [f"{prefix}*"], has_time_windows=False)
+            return _PolicySummary(None, [EventRule(f"{prefix}*", frozenset("*"))], [f"{prefix}*"])
         subject = None if token.identity is None else token.identity.subject
         acl = await policies.acl(txn, token.scope, token.policies, subject)
         return await policies.ask(acl, _summarize, acl, prefix, address, now)
@@ -179,9 +191,10 @@ class OwnerAdmission:
 
 
 class _PolicySummary(NamedTuple):
+    acl: Acl | None
     rules: Sequence[EventRule]
     reaching_patterns: Sequence[str]
-    has_time_windows: bool
+    has_time_windows: bool = False
 
 
 def _summarize(acl: Acl, prefix: str, address: str, now: datetime) -> _PolicySummary:
@@ -198,6 +211,7 @@ def _summarize(acl: Acl, prefix: str, address: str, now: datetime) -> _PolicySum
     if len(granting) <= PATTERNS_MAX:
         rules = [rule for rule in rules if any(intersect(rule.pattern, pattern) for pattern in granting)]
     return _PolicySummary(
+        acl,
         rules,
         [prefix + pattern for pattern, rule in merged.items() if Capability.DENY not in rule.capabilities],
         has_time_windows=any(condition.windows for rule in merged.values() for condition in rule.conditions),

@@ -27,7 +27,9 @@ NOT_ENTITLED = Loss.RIGHTS.text
 
 _ATTEMPTS_MAX = 10
 
-_ACCESS_BYTES = 8000
+_VERDICTS_MAX = 32
+
+_ACCESS_BYTES = 16_000
 _PATTERN_BYTES = 400
 """The approximate size of an `OwnerAccess`, and what each of the owner's rules adds."""
 
@@ -69,10 +71,19 @@ class OwnerRights:
         async def decide(access: OwnerAccess) -> tuple[OwnerAccess, bool]:
             if event.type not in access.event_types:
                 return access, False
+            is_own_namespace = event.namespace == subscription.namespace
+            place = event.type, event.path.rpartition("/")[0]
+            if is_own_namespace and place in access.verdicts:
+                return access, access.verdicts[place]
             try:
-                return access, all([await guard.allows(event) for guard in access.guards])
+                is_allowed = all([await guard.allows(event) for guard in access.guards])
             except DENIALS:
                 return access, False
+            if is_own_namespace and _decides_siblings_alike(access, event):
+                if len(access.verdicts) >= _VERDICTS_MAX:
+                    access.verdicts.clear()
+                access.verdicts[place] = is_allowed
+            return access, is_allowed
 
         return await self._ask(subscription, decide)
 
@@ -168,3 +179,10 @@ class OwnerRights:
                     committer.cache.keep(name, kept)
                 return kept
         raise Conflict("the owner's access kept changing while it was being read: retry the request")
+
+
+def _decides_siblings_alike(access: OwnerAccess, event: Event) -> bool:
+    if access.deciding_acls is None:
+        return False
+    path = (event.namespace + event.path).removeprefix(access.guards[0].token.scope.path)
+    return all(acl.same_for_siblings(path) for acl in access.deciding_acls)

@@ -290,7 +290,7 @@ class Acl:
             return Decision(Reason.NO_RULE, detail="no rule in the token's policies matches the path")
         granted = considered[0]
         reason, missing, detail = _evaluate(granted, access)
-        same = access.operation is not Operation.LIST and self._same_for_siblings(access.path)
+        same = access.operation is not Operation.LIST and self.same_for_siblings(access.path)
         return Decision(reason, missing, detail, granted, considered, same, factors=_required_factors(granted, access))
 
     def capabilities(self, path: str) -> frozenset[Capability]:
@@ -352,7 +352,8 @@ class Acl:
         """Return the matching wildcard patterns."""
         return _by_pattern([match for part in self._parts_for(path) for match in part.trie.matches(path)])
 
-    def _same_for_siblings(self, path: str) -> bool:
+    def same_for_siblings(self, path: str) -> bool:
+        """Return whether the same rules apply to all siblings of a path that does not end in "/"."""
         parts = (self._ceiling or self)._parts_for(path)  # noqa: SLF001
         return all(part.trie.same_for_siblings(path) for part in parts)
 

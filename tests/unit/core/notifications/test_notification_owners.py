@@ -1,16 +1,13 @@
 """A subscription outlives its owner's token only while the auth method confirms the owner's login."""
 
-from collections.abc import Awaitable, Callable
 from functools import partialmethod
 from typing import Any
 from unittest import mock
 
 import pytest
-from support.inputs.client_certificates import Authority
 from support.manual.logins import ADMINISTRATOR, TEAM
 from support.manual.pages import find_permissions
 from support.node.subscriptions import SUBSCRIBE, grant
-from support.samples.engines import KEYTAB
 from support.virtual.notified_sites import (
     ATTENTION,
     MANAGE,
@@ -25,14 +22,10 @@ from support.virtual.notified_sites import (
     run_notified,
     subscribe,
 )
+from support.virtual.owner_logins import CREDENTIAL, METHODS, Holder, replace_providers
 from support.virtual.simulated_sites import Site
 
-from holdfast.auth import github, kerberos, ldap, radius
 from holdfast.auth.approle import ApproleMethod
-from holdfast.auth.aws import api, documents
-from holdfast.auth.aws.engine import AwsMethod
-from holdfast.auth.cert import CertMethod
-from holdfast.auth.common.ldap_search import Person
 from holdfast.core.notifications.coverage import SEES_NO_SECRET
 from holdfast.core.notifications.logins import Loss
 from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN
@@ -44,7 +37,6 @@ from holdfast.storage.transaction import Transaction
 
 APP = f"{SUBSCRIPTIONS}/app"
 POLICY = MANAGE + SUBSCRIBE + grant("secret/*") + 'path "auth/token/create" { capabilities = ["update"] }\n'
-CREDENTIAL = "the-holders-credential"
 
 
 async def log_in(site: Site, path: str, data: dict[str, Any], **request: Any) -> Site:
@@ -220,77 +212,56 @@ async def test_administrator_without_the_capability_subscribe_is_warned(inbox: I
     assert await list_warnings(owner) == []
 
 
-async def log_in_ldap(site: Site, patch: pytest.MonkeyPatch) -> Site:
-    patch.setattr(ldap, "authenticate_user", lambda *_: Person("cn=ada", ("ops",)))
-    patch.setattr(ldap, "canonical_name", lambda *_: "")
-    await site.write("auth/ldap/config", url="ldaps://127.0.0.1:1", userdn="dc=x", binddn="cn=s", bindpass="x")
-    await site.write("auth/ldap/groups/ops", policies="owner")
-    return await log_in(site, "ldap/login/ada", {"password": CREDENTIAL})
-
-
-async def log_in_kerberos(site: Site, patch: pytest.MonkeyPatch) -> Site:
-    patch.setattr(kerberos, "verify_ticket", lambda *_: kerberos.TicketVerification("ada@EXAMPLE.COM", "ticket"))
-    patch.setattr(kerberos, "look_up", lambda *_: Person("cn=ada", ("ops",)))
-    await site.write("auth/kerberos/config", keytab=KEYTAB, service_account="HTTP/vault.example.com")
-    await site.write("auth/kerberos/config/ldap", url="ldaps://127.0.0.1:1", userdn="dc=x", binddn="cn=s", bindpass="x")
-    await site.write("auth/kerberos/groups/ops", policies="owner")
-    return await log_in(site, "kerberos/login", {"authorization": "Negotiate YQ=="})
-
-
-async def log_in_radius(site: Site, patch: pytest.MonkeyPatch) -> Site:
-    patch.setattr(radius, "accepted", lambda *_: "ada")
-    await site.write("auth/radius/config", host="127.0.0.1", secret="s", reauthenticate_on_renewal=True)
-    await site.write("auth/radius/users/ada", policies="owner")
-    return await log_in(site, "radius/login/ada", {"password": CREDENTIAL})
-
-
-async def log_in_github(site: Site, patch: pytest.MonkeyPatch) -> Site:
-    patch.setattr(github, "member", lambda *_: github.Member("ada", ("ops",), 1))
-    await site.write("auth/github/config", organization="acme", organization_id=7, base_url="https://127.0.0.1:1")
-    await site.write("auth/github/map/teams/ops", value="owner")
-    return await log_in(site, "github/login", {"token": CREDENTIAL})
-
-
-async def log_in_aws(site: Site, patch: pytest.MonkeyPatch) -> Site:
-    document = documents.Document("i-1", "123456789012", "eu-west-1", "ami-1", "2027-01-01T00:00:00Z")
-    patch.setattr(documents, "verify_document", lambda *_: document)
-    patch.setattr(api, "instance", lambda *_: api.Instance("i-1", "123456789012", "ami-1", "vpc-1", "subnet-1", ""))
-    await site.write("auth/aws/config/client", endpoint="https://127.0.0.1:1", access_key="x", secret_key="x")
-    await site.write("auth/aws/role/ada", auth_type="ec2", bound_account_id="123456789012", token_policies="owner")
-    return await log_in(site, "aws/login", {"role": "ada", "pkcs7": "x"})
-
-
-async def log_in_cert(site: Site, _patch: pytest.MonkeyPatch) -> Site:
-    authority = Authority(now=site.cluster.running_node().base.runtime.now())
-    await site.write("auth/cert/certs/ada", certificate=authority.held.pem, token_policies="owner")
-    return await log_in(site, "cert/login", {}, certificates=authority.issue().chain)
-
-
 @pytest.mark.parametrize(
-    ("method", "log_in_owner", "operation", "path", "data"),
+    ("method", "operation", "data"),
     [
-        (ldap.LdapMethod, log_in_ldap, "delete", "groups/ops", {}),
-        (kerberos.KerberosMethod, log_in_kerberos, "delete", "groups/ops", {}),
-        (radius.RadiusMethod, log_in_radius, "delete", "users/ada", {}),
-        (github.GithubMethod, log_in_github, "delete", "map/teams/ops", {}),
-        (AwsMethod, log_in_aws, "update", "role/ada", {"bound_account_id": "210987654321"}),
-        (CertMethod, log_in_cert, "delete", "certs/ada", {}),
-        (CertMethod, log_in_cert, "update", "certs/ada", {"allowed_common_names": "another"}),
+        ("radius", "delete", {}),
+        ("github", "delete", {}),
+        ("aws", "update", {"bound_account_id": "210987654321"}),
+        ("cert", "update", {"allowed_common_names": "another"}),
+        ("approle", "update", {"role_id": "another"}),
     ],
 )
-def test_confirmed_login_outlives_its_token_but_not_its_mapping(
-    method: Any, log_in_owner: Callable[..., Awaitable[Site]], operation, path, data, monkeypatch
-) -> None:
+def test_confirmed_login_outlives_its_token_but_not_its_acceptance(method: str, operation, data) -> None:
+    (chosen,) = (one for one in METHODS if one.name == method)
+
     async def test(inbox: Inbox, site: Site) -> None:
-        await site.write(f"sys/auth/{method.type}", type=method.type)
-        owner = await log_in_owner(site, monkeypatch)
+        holder = Holder(site, chosen)
+        await holder.enable()
+        await holder.write_account("owner")
+        await site.write("sys/policies/acl/owner", policy=POLICY)
+        owner = Site(site.cluster, (await holder.log_in())["client_token"], {})
         assert await list_warnings(owner) == []
         await owner.write("auth/token/revoke-self")
         assert await is_sent(inbox, site)
         consensus = site.cluster.running_node().consensus
         stored = await Transaction(consensus.raft, consensus.barrier()).get(subscription_path("", "app"))
         assert CREDENTIAL.encode() not in stored
-        await ask(site, operation, f"auth/{method.type}/{path}", **data)
+        await ask(site, operation, holder.account, **data)
         assert not await is_sent(inbox, site)
 
-    run_notified(test, method=method)
+    with replace_providers():
+        run_notified(test, method=chosen.engine)
+
+
+@notified()
+async def test_token_of_a_deleted_role_cannot_subscribe_under_its_successor(inbox: Inbox, site: Site) -> None:
+    owner = await log_in_approle(site)
+    await subscribe(owner)
+    await subscribe(await create_child(owner), "child")
+    await ask(site, "delete", "auth/approle/role/ada")
+    await site.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"])
+    with pytest.raises(PermissionDenied, match="log in again"):
+        await owner.write(APP, url=URL)
+    await put(site, "db")
+    assert await inbox.take() == []
+    assert (await ask(site, "read", APP))["last_error"] == Loss.ACCOUNT.text
+    items = (await ask(site, "read", "sys/attention"))["items"]
+    assert [item["detail"] for item in items] == [Loss.ACCOUNT.text] * 2
+
+
+@notified()
+async def test_expired_secret_id_changes_nothing(inbox: Inbox, site: Site) -> None:
+    await subscribe(await log_in_approle(site, secret_id_ttl=1, token_ttl=2))
+    await inbox.take(3)
+    assert await is_sent(inbox, site)

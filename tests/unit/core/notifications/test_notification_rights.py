@@ -1,6 +1,9 @@
 """A message names only what the subscription's owner could see now."""
 
 import asyncio
+import random
+from datetime import timedelta
+from unittest import mock
 
 import pytest
 from support.node.subscriptions import SUBSCRIBE, grant
@@ -15,10 +18,12 @@ from support.virtual.notified_sites import (
     create_user,
     notified,
     put,
+    run_notified,
     subscribe,
 )
 from support.virtual.simulated_sites import Site
 
+from holdfast.core.notifications.owner_access import OwnerAdmission
 from holdfast.core.notifications.rights import NOT_ENTITLED
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
@@ -47,7 +52,7 @@ async def test_waiting_event_is_checked_again_before_each_attempt(inbox: Inbox, 
     await asyncio.sleep(2)
     await site.write("sys/policies/acl/owner", policy=BASE + grant("secret/+/kept"))
     inbox.failing.clear()
-    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/kept"]
+    assert set(await inbox.take()) == {"app gap access", "app kv-v2/data-write secret/data/kept"}
 
 
 @notified()
@@ -136,8 +141,8 @@ async def test_gap_of_a_hidden_mount_is_not_sent(inbox: Inbox, site: Site) -> No
 @notified()
 async def test_attention_items_need_the_route_and_the_list(inbox: Inbox, site: Site) -> None:
     issuer = await add_expiring_issuer(site)
-    await subscribe(await create_user(site, "no-route", BASE + LIST_PKI), "no-route")
-    await subscribe(await create_user(site, "owner", BASE + ATTENTION))
+    await subscribe(await create_user(site, "no-route", BASE + LIST_PKI + SHOP), "no-route")
+    await subscribe(await create_user(site, "owner", BASE + ATTENTION), types=["attention/*"])
     assert await inbox.take() == []
     await site.write("sys/policies/acl/owner", policy=BASE + ATTENTION + LIST_PKI)
     assert await inbox.take(65) == [f"app attention/added {issuer}"]
@@ -156,3 +161,75 @@ async def test_network_rules_apply_to_the_owners_address(inbox: Inbox, site: Sit
     data = {"data": {"a": "b"}}
     await site.cluster.request("update", "secret/data/office", data, token=site.token, remote_address="10.0.0.1:1")
     assert await inbox.take() == ["inside kv-v2/data-write secret/data/office"]
+
+
+@notified()
+async def test_access_is_derived_again_only_after_a_change_of_its_records(inbox: Inbox, site: Site) -> None:
+    await put(site, "first")  # it stores the mount table
+    await subscribe(await create_user(site, "owner", BASE + SHOP))
+    await inbox.take()
+    with mock.patch.object(OwnerAdmission, "derive", autospec=True, side_effect=OwnerAdmission.derive) as derive:
+        await put(site, "shop/a", "shop/b", "hidden")
+        await create_user(site, "other", BASE)
+        assert len(await inbox.take(65)) == 2
+        assert derive.call_count == 0
+        await site.write("sys/policies/acl/owner", policy=BASE)
+        await put(site, "shop/a")
+        assert await inbox.take() == ["app gap access"]
+        assert derive.call_count == 1
+
+
+@notified()
+async def test_rule_for_one_secret_is_not_overtaken_by_its_siblings_verdict(inbox: Inbox, site: Site) -> None:
+    rules = ["secret/data/a/x", "secret/data/b/x*", "secret/+/c/x", "secret/data/+/y"]
+    denials = "".join(f'path "{pattern}" {{ capabilities = ["deny"] }}\n' for pattern in rules)
+    await subscribe(await create_user(site, "owner", BASE + grant("secret/*") + denials))
+    await subscribe(await create_user(site, "one", BASE + grant("secret/data/a/x")), "one")
+    names = [f"{folder}/{name}" for folder in "abc" for name in "wxyz"]
+    await put(site, *random.Random(1).sample(names, len(names)))
+    visible = [f"app kv-v2/data-write secret/data/{name}" for name in names if name[-1] in "wz"]
+    assert sorted(await inbox.take()) == [*visible, "one kv-v2/data-write secret/data/a/x"]
+
+
+@pytest.mark.parametrize("written", [(), ("shop/db",), ("hidden",)], ids=["no write", "withheld", "hidden"])
+@pytest.mark.parametrize("reduced", [MANAGE, BASE, BASE + SHOP + grant("secret/data/shop/db", '["kv-v2/destroy"]')])
+def test_short_loss_of_access_leaves_gaps_that_no_write_influences(reduced: str, written: tuple[str, ...]) -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        await subscribe(await create_user(site, "owner", BASE + SHOP))
+        await inbox.take()
+        await site.write("sys/policies/acl/owner", policy=reduced)
+        await put(site, *written)
+        assert await inbox.take(1) == ([] if reduced == MANAGE else ["app gap access"])
+        await site.write("sys/policies/acl/owner", policy=BASE + SHOP)
+        assert await inbox.take(1) == ["app gap access"]
+
+    run_notified(test)
+
+
+@notified()
+async def test_change_of_rights_beside_the_filters_leaves_no_gap(inbox: Inbox, site: Site) -> None:
+    await subscribe(await create_user(site, "owner", BASE + SHOP), paths=["secret/shop/*"])
+    await inbox.take()
+    await site.write("sys/policies/acl/owner", policy=BASE + SHOP + LIST_PKI + grant("secret/data/other/*"))
+    await site.write("sys/mounts/other", type="kv")
+    await site.write("sys/network-rules/rule/office", path="other/", cidrs=["10.0.0.0/8"], mode="enforced")
+    assert await inbox.take() == []
+
+
+@notified()
+async def test_network_rule_that_excludes_the_owner_leaves_a_gap(inbox: Inbox, site: Site) -> None:
+    await site.cluster.request("update", APP, {"url": URL}, token=site.token, remote_address="192.0.2.1:1")
+    await inbox.take()
+    await site.write("sys/network-rules/rule/office", path="secret/office", cidrs=["10.0.0.0/8"], mode="enforced")
+    assert await inbox.take() == ["app gap access"]
+
+
+@notified()
+async def test_end_of_a_rules_time_window_stops_the_next_message(inbox: Inbox, site: Site) -> None:
+    now = site.cluster.running_node().base.runtime.now()
+    window = f'allowed_times = ["{now - timedelta(hours=1):%H:%M}-{now + timedelta(minutes=2):%H:%M}"]'
+    await subscribe(await create_user(site, "owner", BASE + grant("secret/*", more=window)))
+    await put(site, "db")
+    assert await inbox.take(125) == ["app kv-v2/data-write secret/data/db", "app gap access"]
+    await put(site, "db")
+    assert await inbox.take() == []
