@@ -12,3 +12,4 @@ def test_every_write_is_timed() -> None:
     result = CliRunner().invoke(notifications, ["--subscriptions", "10", "--seconds", "1"], catch_exceptions=False)
     assert result.exit_code == 0, result.output
     assert "| from a commit to its receiver, of 50: p50; p95; p99, ms |" in result.stdout
+    assert "| at most 5 times |" in result.stdout
