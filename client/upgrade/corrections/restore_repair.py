@@ -44,7 +44,7 @@ CORRECTIONS = (
         " adopts later versions of a deleted key or managed certificate disabled",
         action="Enable the versions that you need",
         reason="security",
-        advisories=("HF-211",),
+        advisories=("HF-212",),
         wider_access="",
         check="your restore procedure",
     ),

@@ -25,7 +25,7 @@ CORRECTIONS = (
         " only memberships",
         action="",
         reason="security",
-        advisories=("HF-210",),
+        advisories=("HF-211",),
         wider_access="",
         check="your failover procedure",
     ),
