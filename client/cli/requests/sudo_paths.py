@@ -66,6 +66,8 @@ SUDO_PATHS: dict[str, str] = {
     "sys/leases/revoke-force/*": "write",
     "sys/leases/revoke-prefix/*": "write",
     "sys/leases/tidy": "write",
+    "sys/managed-keys/pkcs11/*": "read write delete",
+    "sys/managed-keys/pkcs11/*/test/sign": "write",
     "sys/network-rules": "read",
     "sys/network-rules/break-glass": "write delete",
     "sys/network-rules/report": "read",
