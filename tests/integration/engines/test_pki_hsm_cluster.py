@@ -43,6 +43,8 @@ class History:
     leaves: dict[str, str] = field(default_factory=dict)
     """The name of each certificate's issuer."""
     revoked: set[str] = field(default_factory=set)
+    adopted: set[str] = field(default_factory=set)
+    """The issuers that only sign CRLs and OCSP responses."""
     labels: list[str] = field(default_factory=list)
     crl_numbers: dict[str, int] = field(default_factory=dict)
 
@@ -92,7 +94,8 @@ class History:
     def run(self) -> None:
         """Add an issuer with a managed key, issue and revoke certificates, and check every node."""
         self.add_intermediate(is_managed=True)
-        for name in (*self.issuers, *self.draw.choices(list(self.issuers), k=STEPS)):
+        issuing = [name for name in self.issuers if name not in self.adopted]
+        for name in (*issuing, *self.draw.choices(issuing, k=STEPS)):
             self.leaves[self.write(f"pki/issuer/{name}/issue/r", common_name="a.example.com")["certificate"]] = name
         for leaf in self.draw.sample(list(self.leaves), STEPS // 2):
             self.write("pki/revoke", certificate=leaf)
@@ -142,14 +145,21 @@ class History:
         load_ssh_public_identity(signed.encode()).verify_cert_signature()
 
     def restore(self) -> None:
-        """Restore a snapshot that lacks an issuer, its registration and some revocations."""
+        """Restore a snapshot that lacks an issuer, its registration and some revocations. Then repair that."""
         snapshot = str(self.folder / "backup.hfsnap")
         self.cli("operator", "raft", "snapshot", "save", snapshot)
         model = dict(self.issuers), dict(self.leaves), set(self.revoked)
         self.run()
         self.cli("operator", "raft", "snapshot", "restore", "-yes", snapshot)
         self.running.cluster.wait_serving()
+        later = self.issuers, self.leaves, self.revoked
         self.issuers, self.leaves, self.revoked = model
+        self.check()
+
+        self.cli("operator", "raft", "snapshot", "repair", "-yes", "-adopt-keys", "-retire-revived")
+        self.write(f"{KEYS}/again", key_label=self.labels[-1], any_mount=True)
+        self.adopted = later[0].keys() - self.issuers.keys()
+        self.issuers, self.leaves, self.revoked = later
         self.check()
 
     def cli(self, *arguments: str) -> None:

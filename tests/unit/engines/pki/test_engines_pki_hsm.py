@@ -1,6 +1,7 @@
 """CAs whose keys are in SoftHSM: everything that they sign, and what still works while the HSM does not."""
 
 import asyncio
+import base64
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -8,6 +9,7 @@ from typing import Any
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.ocsp import OCSPCertStatus, OCSPResponseStatus
@@ -24,7 +26,8 @@ from support.servers.softhsm_keys import import_key
 
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.core.plugin.attention import Reason
-from holdfast.engines.pki import PkiEngine
+from holdfast.core.plugin.helpers.crypto import asn1
+from holdfast.engines.pki import PkiEngine, encoding
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.revocation import crl_copies, crls
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
@@ -190,6 +193,23 @@ async def test_imported_issuer_signs_once_its_managed_key_is_added(softhsm):
         assert await site.write("keys/generate/kms", managed_key_name="imported") == first
         leaf = await site.write(f"issuer/{issuer}/issue/r", common_name="a.example.com")
         assert verify(leaf["certificate"], [ca.root.pem], site.node.time) == VALID
+
+
+async def test_name_that_is_not_strict_der_is_signed_once_and_unchanged(softhsm):
+    async with open_site(softhsm) as site:
+        ca = Party(name_of("Old"), site.node.time)
+        import_key(softhsm, "old", ca.key)
+        await register(site.node, "old", grant_to="pki")
+        await site.write("keys/generate/kms", managed_key_name="old")
+        # A PrintableString cannot have "@", so the library would encode this name differently.
+        der = ca.root.certificate.public_bytes(Encoding.DER).replace(b"\x0c\x03Old", b"\x13\x03O@d")
+        issuer = (await site.write("issuers/import/cert", pem_bundle=encoding.pem(der)))["imported_issuers"][0]
+        site.calls = 0
+        leaf = await site.write(f"issuer/{issuer}/issue/r", common_name="a.example.com", format="der")
+        assert site.calls == 1
+        body, _, signature = asn1.split(base64.b64decode(leaf["certificate"]))
+        assert b"\x13\x03O@d" in body
+        ca.key.public_key().verify(asn1.content(signature, asn1.BIT_STRING)[1:], body, ec.ECDSA(hashes.SHA256()))
 
 
 async def test_key_that_the_mount_stores_is_not_reported_as_managed(softhsm):
