@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -212,7 +213,8 @@ class Recorder:
     async def _sees_event(self, event: Event, subscription: Subscription) -> bool:
         access, is_allowed = await self._services.rights.decide_event(subscription, event)
         if not is_allowed:  # the access may return before the next step looks
-            await self._access_changes.note(subscription, access)
+            with suppress(Conflict, Inconsistent):  # the caller would queue the event as undecided
+                await self._access_changes.note(subscription, access)
         return is_allowed
 
     async def _record_gap(self, gap: Gap) -> None:

@@ -205,7 +205,8 @@ class RenewsLogins(Protocol):
     """An auth method that re-checks a login when its token is renewed.
 
     Without this hook, tokens can be renewed up to their own limits, and a notification subscription ends with its
-    owner's token. It also runs before each notification, so it should only read the view.
+    owner's token. Notifications reuse its result until a record that it read changes, so it should
+    only read the view.
     """
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
