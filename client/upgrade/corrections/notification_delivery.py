@@ -1,8 +1,20 @@
-"""Corrections of how notifications are repeated, dropped and reported as failing."""
+"""Corrections of how notifications are repeated, dropped, stopped and reported as failing."""
 
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (
+    Correction(
+        feature="Audit and monitoring",
+        area="owners of subscriptions",
+        change="A subscription [stops](../notifications.md#when-the-owner-loses-access) if its owner's alias was"
+        " deleted or moved, or its AppRole has another role ID. Any change of the owner's access to the selected paths"
+        " sends the gap `access`",
+        action="Run `holdfast notification list`, and set the URL of each subscription that has stopped",
+        reason="security",
+        advisories=("HF-210",),
+        wider_access="",
+        check="your receivers",
+    ),
     Correction(
         feature="Audit and monitoring",
         area="rejected notifications",
