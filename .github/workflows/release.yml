@@ -12,13 +12,15 @@ jobs:
   # This job runs the dependencies' code, so it can neither publish nor sign.
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
     permissions:
       contents: read
     container:
-      # The Debian package is for the distribution that builds it. debootstrap and buildah create mounts.
+      # debootstrap, buildah and the emulation of arm64 create mounts.
       image: buildpack-deps:bookworm
       options: --privileged --init
+    env:
+      IMAGES: amd64 arm64
     steps:
       - uses: actions/checkout@v4
         with:
@@ -27,8 +29,12 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: packaging/linux/nfpm/go.mod
+          cache: false
       - name: Install the build tools
-        run: apt-get update -qq && apt-get install -y -qq --no-install-recommends buildah debootstrap dpkg-dev procps python3-dev python3-venv
+        run: apt-get update -qq && apt-get install -y -qq --no-install-recommends buildah debootstrap procps python3-dev python3-venv rpm
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Build the release, if the tag matches the version
@@ -64,6 +70,7 @@ jobs:
       - name: Create the release
         run: >-
           gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --title "Holdfast ${GITHUB_REF_NAME#v}"
+          --prerelease="$([[ $GITHUB_REF_NAME =~ (a|b|rc|dev)[0-9] ]] && echo true || echo false)"
           --notes "See the [change log]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
         env:
           GH_TOKEN: ${{ github.token }}

@@ -1,6 +1,6 @@
 """The CA of the node on this machine, for a command that names no other node and no CA.
 
-The Debian package links `local-ca.crt` in its virtual environment to that CA. Other installations have no such file.
+The Linux package links `local-ca.crt` in its Python's directory to that CA. Other installations have no such file.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Writes a release's CycloneDX bill of materials: `bom.py DIRECTORY VERSION COMMIT`.
 
 Each file of the release is a component, whose dependencies are the packages that it contains. Syft finds those in the
-image and the Debian package. It cannot recognize bundled JavaScript, which therefore comes from the lock files.
+images and the Linux packages. It cannot recognize bundled JavaScript, which therefore comes from the lock files.
 """
 
 import base64
@@ -17,6 +17,7 @@ import uuid
 import zipfile
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
@@ -31,6 +32,8 @@ _SCHEMA = SchemaVersion.V1_6
 _CATALOGERS = "dpkg-db-cataloger,python-installed-package-cataloger"
 _WHEEL_BOMS = "*.dist-info/sboms/*.json"
 """Where a wheel declares its native libraries (PEP 770). Syft does not recognize most of these files' names."""
+_INTERPRETER_BOM = "usr/lib/holdfast/package/interpreter.cdx.json"
+_DEBIAN_ARCHITECTURES = {".x86_64": "amd64", ".aarch64": "arm64"}
 _LICENSES = [{"license": {"id": "Apache-2.0"}}]
 _MANUAL_ASSETS = ("furo", "pygments", "sphinx", "sphinx-copybutton")
 """The packages whose scripts and styles are copied into the manual."""
@@ -79,13 +82,22 @@ def _open_member(archive: tarfile.TarFile, member: str | tarfile.TarInfo) -> IO[
     return stream
 
 
+@cache
 def _scan_debian_package(package: Path) -> list[Component]:
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["dpkg-deb", "--extract", package, root], check=True)  # noqa: S603, S607
         components = _scan(f"dir:{root}")
         for wheel_bom in Path(root).rglob(_WHEEL_BOMS):
             components += _list_native_libraries(wheel_bom.read_bytes())
-    return components
+        interpreter = json.loads(Path(root, _INTERPRETER_BOM).read_text())
+    return components + [{"bom-ref": component["purl"]} | component for component in interpreter["components"]]
+
+
+def _find_debian_package(rpm: Path) -> Path:
+    """Return the .deb that has the same files as an .rpm."""
+    architecture = _DEBIAN_ARCHITECTURES[rpm.suffixes[-2]]
+    (package,) = rpm.parent.glob(f"*_{architecture}.deb")
+    return package
 
 
 def _describe_library(ecosystem: str, name: str, version: str) -> Component:
@@ -122,6 +134,8 @@ def _list_contents(file: Path, ui: list[Component]) -> list[Component]:
         return [_describe_library("pypi", "holdfast-client", file.name.split("-")[1])]
     if file.match("*.deb"):
         return [*_scan_debian_package(file), *ui]
+    if file.match("*.rpm"):
+        return [*_scan_debian_package(_find_debian_package(file)), *ui]
     if file.match("*.oci.tar"):
         return [*_scan_image(file), *ui]
     if file.match("*-manual.tar.gz"):

@@ -1,38 +1,39 @@
 # The steps of packaging/release/build, which runs them in parallel in a copy of the commit.
-# It sets VERSION, REVISION, SOURCE_DATE_EPOCH and the scratch directory WORK. The results go to WORK/files.
+# It sets VERSION, REVISION, IMAGES, SOURCE_DATE_EPOCH and the scratch directory WORK. The results go to WORK/files.
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 
 FILES  := $(WORK)/files
 NAME   := holdfast-$(VERSION)
 WHEEL  := $(FILES)/holdfast_secrets-$(VERSION)-py3-none-any.whl
-IMAGE  := $(FILES)/$(NAME)-amd64.oci.tar
+image   = $(FILES)/$(NAME)-$(1).oci.tar
+emulator_arm64 := packaging/emulate-arm64
 report  = @echo "$$(date +%T) $(1)"
 
-.PHONY: checksums bom image base package manual chart compose wheels tools
+.PHONY: checksums bom $(IMAGES:%=image-%) $(IMAGES:%=base-%) packages manual chart compose wheels tools
 
 checksums: bom
 	cd $(FILES) && sha256sum -- * > $(WORK)/SHA256SUMS
 
 # Without a network, so that the scanner reports only what is in the files.
-bom: image package manual chart compose
+bom: $(IMAGES:%=image-%) packages manual chart compose
 	$(call report,writing the bill of materials)
 	PATH="$(WORK)/programs/bin:$$PATH" unshare --net $(WORK)/tools/bin/python packaging/release/bom.py $(FILES) $(VERSION) $(REVISION)
 
-image: base wheels
-	$(call report,building the image)
-	packaging/build-image . $(WHEEL) oci-archive:$(IMAGE):localhost/holdfast:$(VERSION) $(WORK)/base.tar
-	$(WORK)/tools/bin/python packaging/release/docker_manifest.py $(IMAGE)
-	$(call report,built the image)
+$(IMAGES:%=image-%): image-%: base-% wheels
+	$(call report,building the image for $*)
+	ARCHITECTURE=$* $(emulator_$*) packaging/build-image . $(WHEEL) oci-archive:$(call image,$*):localhost/holdfast:$(VERSION) $(WORK)/base-$*.tar
+	$(WORK)/tools/bin/python packaging/release/docker_manifest.py $(call image,$*)
+	$(call report,built the image for $*)
 
-base:
-	$(call report,building the Debian base of the image)
-	packaging/build-base $(WORK)/base.tar
+$(IMAGES:%=base-%): base-%:
+	$(call report,building the Debian base of the image for $*)
+	packaging/build-base $(WORK)/base-$*.tar $*
 
-package: wheels
-	$(call report,building the Debian package)
+packages: wheels
+	$(call report,building the Linux packages)
 	packaging/linux/build $(WHEEL) $(FILES)
-	$(call report,built the Debian package)
+	$(call report,built the Linux packages)
 
 manual:
 	$(call report,building the manual)

@@ -24,12 +24,20 @@ DIST = ROOT / os.environ.get("HOLDFAST_DIST", "dist")
 SERVER_WHEEL = DIST / f"holdfast_secrets-{__version__}-py3-none-any.whl"
 CLIENT_WHEEL = DIST / f"holdfast_client-{__version__}-py3-none-any.whl"
 PACKAGE = DIST / f"holdfast_{__version__}_amd64.deb"
-IMAGE = DIST / f"holdfast-{__version__}-amd64.oci.tar"
+RPMS = {
+    PACKAGE: DIST / f"holdfast-{__version__}-1.x86_64.rpm",
+    DIST / f"holdfast_{__version__}_arm64.deb": DIST / f"holdfast-{__version__}-1.aarch64.rpm",
+}
+"""The .rpm that has the files of each .deb."""
+PACKAGES = [*RPMS, *RPMS.values()]
+IMAGES = {name: DIST / f"holdfast-{__version__}-{name}.oci.tar" for name in os.environ.get("IMAGES", "amd64").split()}
 CHART = DIST / f"holdfast-{__version__}-chart.tgz"
 COMPOSE_FILE = DIST / "compose.yaml"
 MANUAL = DIST / f"holdfast-{__version__}-manual.tar.gz"
 BOM = DIST / f"holdfast-{__version__}.cdx.json"
-DESCRIBED = {SERVER_WHEEL, CLIENT_WHEEL, PACKAGE, IMAGE, COMPOSE_FILE, CHART, MANUAL}
+DESCRIBED = {SERVER_WHEEL, CLIENT_WHEEL, *PACKAGES, *IMAGES.values(), COMPOSE_FILE, CHART, MANUAL}
+SYSTEM_LIBRARIES = r"(ld-linux-.*|lib(c|dl|m|pthread|resolv|rt|util|gcc_s|stdc\+\+|z))\.so\.\d"
+"""glibc, and the packages' other dependencies."""
 
 Packages = set[tuple[str, str]]
 
@@ -76,17 +84,32 @@ def buildah(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., 
     run(*command, "rmi", "--all", "--force")
 
 
+@pytest.fixture(scope="module", params=IMAGES)
+def architecture(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def image_root(buildah: Callable[..., str]) -> Path:
+def image(architecture: str) -> Path:
+    return IMAGES[architecture]
+
+
+@pytest.fixture(scope="module")
+def image_root(buildah: Callable[..., str], image: Path) -> Path:
     """The image's files, loaded through Docker's manifest. `packaging/test-image` loads the OCI index."""
-    buildah("pull", "-q", f"docker-archive:{IMAGE}")
-    return Path(buildah("mount", buildah("from", "--pull-never", f"localhost/holdfast:{__version__}")))
+    loaded = buildah("pull", "-q", f"docker-archive:{image}")
+    return Path(buildah("mount", buildah("from", "--pull-never", loaded)))
+
+
+@pytest.fixture(scope="module", params=RPMS, ids=lambda file: file.name)
+def package(request: pytest.FixtureRequest) -> Path:
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def package_root(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def package_root(package: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     root = tmp_path_factory.mktemp("package")
-    run("dpkg-deb", "--extract", PACKAGE, root)
+    run("dpkg-deb", "--extract", package, root)
     return root
 
 
@@ -108,21 +131,59 @@ def test_bom_assigns_each_component_to_a_file() -> None:
     assert sorted(component["bom-ref"] for component in bom["components"]) == sorted(referenced)
 
 
-def test_bom_lists_the_debian_packages_of_the_image(image_root: Path) -> None:
+def test_bom_lists_the_debian_packages_of_the_image(image: Path, image_root: Path) -> None:
     installed = run("dpkg-query", f"--admindir={image_root}/var/lib/dpkg", "-W", "-f=${Package} ${Version}\n")
     assert "python3-venv " in installed
-    assert list_declared(IMAGE, "deb/debian") == parse_packages(installed)
+    assert list_declared(image, "deb/debian") == parse_packages(installed)
 
 
-def test_bom_lists_the_python_packages_of_the_image(image_root: Path) -> None:
-    assert list_locked() <= list_declared(IMAGE, "pypi") == list_python_packages(image_root)
+def test_bom_lists_the_python_packages_of_the_image(image: Path, image_root: Path) -> None:
+    assert list_locked() <= list_declared(image, "pypi") == list_python_packages(image_root)
 
 
-def test_bom_lists_the_python_packages_of_the_debian_package(package_root: Path) -> None:
-    assert list_locked() <= list_declared(PACKAGE, "pypi") == list_python_packages(package_root)
+def test_bom_lists_the_python_packages_of_the_linux_packages(package: Path, package_root: Path) -> None:
+    for file in (package, RPMS[package]):
+        assert list_locked() <= list_declared(file, "pypi") == list_python_packages(package_root)
 
 
-@pytest.mark.parametrize("file", [IMAGE, PACKAGE], ids=["image", "package"])
+def test_bom_lists_the_interpreter_and_its_openssl_with_their_licenses(package: Path, package_root: Path) -> None:
+    bundle = package_root / "usr/lib/holdfast/package"
+    declared = dict(list_declared(package, "conda"))
+    assert f"{declared['python']}\0".encode() in (bundle / "bin/python").read_bytes()
+    assert f"OpenSSL {declared['openssl']} ".encode() in (bundle / "lib/libcrypto-holdfast.so.3").read_bytes()
+    assert list_declared(RPMS[package], "conda") == set(declared.items())
+    licenses = {entry["name"]: entry["licenses"] for entry in read_bom()["components"] if ":conda/" in entry["bom-ref"]}
+    assert licenses["python"] == [{"expression": "Python-2.0"}]
+    assert licenses["openssl"] == [{"expression": "Apache-2.0"}]
+    assert "PYTHON SOFTWARE FOUNDATION LICENSE" in (bundle / "licenses/python/LICENSE").read_text()
+    assert "Apache License" in (bundle / "licenses/openssl/LICENSE.txt").read_text()
+
+
+def test_rpm_has_the_files_of_the_deb(package: Path, package_root: Path) -> None:
+    listing = run("rpm", "--query", "--package", "--queryformat", "[%{FILEDIGESTS} %{FILENAMES}\n]", RPMS[package])
+    listing = listing.replace("/zsh/site-functions/", "/zsh/vendor-completions/")
+    files = [file for file in package_root.rglob("*") if file.is_file() and not file.is_symlink()]
+    assert {line for line in listing.splitlines() if not line.startswith(" ")} == {
+        f"{hashlib.sha256(file.read_bytes()).hexdigest()} /{file.relative_to(package_root)}"
+        for file in files
+        if not file.match("lintian/overrides/*")
+    }
+
+
+def test_native_code_needs_only_glibc_2_28_and_the_declared_libraries(package: Path, package_root: Path) -> None:
+    binaries = [*package_root.rglob("*.so"), *package_root.rglob("*.so.*"), *package_root.rglob("bin/python")]
+    report = run("readelf", "--wide", "--file-header", "--dynamic", "--version-info", *binaries)
+    machine = "AArch64" if "arm64" in package.name else "Advanced Micro Devices X86-64"
+    assert set(re.findall(r"Machine: +(.*)", report)) == {machine}
+    assert max(map(int, re.findall(r"Name: GLIBC_2\.(\d+)\S* +Flags", report))) <= 28
+    assert max(map(int, re.findall(r"Name: GLIBCXX_3\.4\.(\d+) +Flags", report))) <= 25  # GCC 8
+    from_system = set(re.findall(r"Shared library: \[(.*)\]", report)) - {file.name for file in binaries}
+    assert [name for name in from_system if not re.fullmatch(SYSTEM_LIBRARIES, name)] == []
+    search_paths = ":".join(re.findall(r"Library r(?:un)?path: \[(.*)\]", report)).split(":")
+    assert [path for path in search_paths if not path.startswith("$ORIGIN")] == []
+
+
+@pytest.mark.parametrize("file", [*IMAGES.values(), *PACKAGES], ids=lambda file: file.name)
 def test_bom_lists_the_openssl_that_cryptography_links_statically(file: Path) -> None:
     assert ("openssl", backend.openssl_version_text().split()[1]) in list_declared(file, "generic")
     assert "openssl-sys" in dict(list_declared(file, "cargo"))
@@ -131,16 +192,32 @@ def test_bom_lists_the_openssl_that_cryptography_links_statically(file: Path) ->
 def test_bom_lists_the_npm_packages_of_the_web_ui() -> None:
     bundled = set(json.loads((ROOT / "ui/package.json").read_text())["dependencies"].items())
     assert bundled
+    with_ui = (SERVER_WHEEL, *PACKAGES, *IMAGES.values())
     for file in DESCRIBED:
-        assert list_declared(file, "npm") == (bundled if file in (SERVER_WHEEL, PACKAGE, IMAGE) else set()), file.name
+        assert list_declared(file, "npm") == (bundled if file in with_ui else set()), file.name
 
 
-def test_image_and_debian_package_contain_the_released_wheel(image_root: Path, package_root: Path) -> None:
+def check_contains_the_released_wheel(root: Path) -> None:
     with zipfile.ZipFile(SERVER_WHEEL) as wheel:
         expected = {name: wheel.read(name) for name in wheel.namelist() if name.startswith("holdfast/")}
-    for root in (image_root / "opt", package_root):
-        (installed,) = {path.resolve().parent for path in root.glob("**/holdfast_secrets-*.dist-info")}
-        assert [name for name, content in expected.items() if (installed / name).read_bytes() != content] == []
+    (installed,) = {path.resolve().parent for path in root.glob("**/holdfast_secrets-*.dist-info")}
+    assert [name for name, content in expected.items() if (installed / name).read_bytes() != content] == []
+
+
+def test_image_contains_the_released_wheel(image_root: Path) -> None:
+    check_contains_the_released_wheel(image_root / "opt")
+
+
+def test_package_contains_the_released_wheel(package_root: Path) -> None:
+    check_contains_the_released_wheel(package_root)
+
+
+def test_image_declares_and_has_its_architecture(architecture: str, image: Path, image_root: Path) -> None:
+    (manifest,) = json.loads(run("tar", "-xOf", image, "manifest.json"))
+    assert json.loads(run("tar", "-xOf", image, manifest["Config"]))["architecture"] == architecture
+    assert (
+        run("dpkg-query", f"--admindir={image_root}/var/lib/dpkg", "-W", "-f=${Architecture}", "dpkg") == architecture
+    )
 
 
 def test_image_has_no_settings_of_the_build_machine(image_root: Path) -> None:
@@ -149,14 +226,15 @@ def test_image_has_no_settings_of_the_build_machine(image_root: Path) -> None:
     assert (image_root / "etc/hostname").read_text() == "localhost\n"
 
 
-def test_node_in_the_image_keeps_a_secret_across_a_restart() -> None:
-    run("env", f"PORT={free_ports(1)[0]}", ROOT / "packaging/test-image", IMAGE)
+def test_node_in_the_image_keeps_a_secret_across_a_restart(architecture: str, image: Path) -> None:
+    emulator = [ROOT / "packaging/emulate-arm64"] if architecture == "arm64" else []
+    run("env", f"PORT={free_ports(1)[0]}", *emulator, ROOT / "packaging/test-image", image)
 
 
-def test_compose_file_names_the_image_in_the_archive() -> None:
+def test_compose_file_names_the_image_in_the_archive(image: Path) -> None:
     name = yaml.safe_load(COMPOSE_FILE.read_text())["services"]["holdfast"]["image"]
-    (image,) = json.loads(run("tar", "-xOf", IMAGE, "manifest.json"))
-    assert image["RepoTags"] == [name]
+    (manifest,) = json.loads(run("tar", "-xOf", image, "manifest.json"))
+    assert manifest["RepoTags"] == [name]
 
 
 def test_chart_archive_has_the_chart_of_this_version() -> None:

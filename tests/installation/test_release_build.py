@@ -73,7 +73,8 @@ def test_tag_of_another_version_is_rejected(checkout: Path, tag: str) -> None:
 def test_all_missing_tools_are_named_with_their_packages(checkout: Path) -> None:
     error = read_rejection(checkout, TAG="v1.2.3")
     assert "micromamba is not in PATH" in error
-    assert {"buildah", "dpkg-dev", "python3-venv"} <= set(error.partition("apt-get install")[2].split())
+    assert "Go is not in PATH" in error
+    assert {"buildah", "python3-venv"} <= set(error.partition("apt-get install")[2].split())
     assert not (checkout / "dist").exists()
 
 

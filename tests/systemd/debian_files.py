@@ -1,4 +1,4 @@
-"""Builds packages and a Debian root on the host, because a contained machine reaches no package index."""
+"""Builds packages and Debian roots on the host, because a contained machine reaches no package index."""
 
 import hashlib
 import os
@@ -14,69 +14,117 @@ from holdfast import __version__
 _RELEASE, _, _PATCH = __version__.rpartition(".")
 NEXT_VERSION = f"{_RELEASE}.{int(_PATCH) + 1}"
 NEXT_UI = "<!-- the next release -->"
+REMOVED_FILE = "gateways/ui/static/licenses.txt"
+"""A file of this version's code that the next version lacks."""
+
+SYSTEM_PYTHON_VERSION = "0.8.0"
+"""The last release whose package runs Debian's Python."""
+_SYSTEM_PYTHON_COMMIT = "75fd0783"
+
+SUITES = {11: "bullseye", 12: "bookworm", 13: "trixie"}
 
 _CACHE = Path(sys.prefix) / "systemd-debian"
 """Kept between runs, so that Debian is downloaded once."""
 
 _PREPARE_ROOT = """
     export DEBIAN_FRONTEND=noninteractive LC_ALL=C TMPDIR=/tmp
+    dpkg --add-architecture arm64
     apt-get update --error-on=any
     apt-get install -y --no-install-recommends systemd-sysv sudo iproute2 curl jq man-db bash-completion zsh
     apt-get clean
     apt-get satisfy -y --download-only "$0"
+    apt-get install -y --download-only --no-install-recommends $1
     echo node > /etc/hostname
     useradd --create-home --shell /bin/bash admin
     echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
 """
+_DOWNLOADS = "softhsm2"
+_DEBIAN_12_DOWNLOADS = "python3.11 rpm qemu-user-static libc6:arm64 libstdc++6:arm64 zlib1g:arm64"
 
 
 def build_package(directory: Path) -> Path:
-    """Return the package in HOLDFAST_TEST_PACKAGE, or build one from the checkout."""
+    """Return the .deb for x86-64 in HOLDFAST_TEST_PACKAGE, or build it. The other three packages are beside it."""
     if existing := os.environ.get("HOLDFAST_TEST_PACKAGE"):
         return Path(existing)
     subprocess.run(["make", "-C", ROOT, "wheels", f"DIST={directory}"], check=True)
     (wheel,) = directory.glob("holdfast_secrets-*.whl")
     subprocess.run([ROOT / "packaging/linux/build", wheel, directory], check=True)
-    (package,) = directory.glob("*.deb")
-    return package
+    return directory / f"holdfast_{__version__}_amd64.deb"
+
+
+def find_rpm(package: Path) -> Path:
+    """Return the .rpm that has the files of a .deb."""
+    _, version, architecture = package.stem.split("_")
+    machine = {"amd64": "x86_64", "arm64": "aarch64"}[architecture]
+    return package.with_name(f"holdfast-{version}-1.{machine}.rpm")
 
 
 def build_next_package(package: Path, directory: Path) -> Path:
-    """Return a later release of the package, which differs in its version and in a file of the web UI."""
+    """Return a later release of the package, which differs in its version and in two files of the web UI."""
     script = f"""
-        dpkg-deb --raw-extract "$0" next
-        sed -i 's/^Version: .*/Version: {NEXT_VERSION}/' next/DEBIAN/control
-        code=$(echo next/usr/lib/holdfast/package/lib/*/site-packages/holdfast)
+        dpkg-deb --extract "$0" next
+        code=$(echo next/usr/lib/holdfast/package/lib/python3.11/site-packages/holdfast)
         sed -i 's/^__version__ = .*/__version__ = "{NEXT_VERSION}"/' $code/__init__.py
-        rm $code/__pycache__/__init__.*
+        rm $code/__pycache__/__init__.* $code/{REMOVED_FILE}
         echo '{NEXT_UI}' >> $code/gateways/ui/static/index.html
-        dpkg-deb -Znone --build next next.deb
-        rm -r next
+        "$1/install-programs" programs
+        PATH=$PWD/programs/bin:$PATH "$1/pack" next {NEXT_VERSION} amd64 .
+        rm -r next programs
     """
-    subprocess.run(["sh", "-ec", script, package], cwd=directory, check=True)
-    return directory / "next.deb"
+    subprocess.run(["sh", "-ec", script, package, ROOT / "packaging/linux"], cwd=directory, check=True)
+    return directory / f"holdfast_{NEXT_VERSION}_amd64.deb"
 
 
-def build_root(package: Path) -> Path:
-    """Return the archive of a minimal Debian with systemd. The package's dependencies are only in apt's cache."""
+def build_system_python_package() -> Path:
+    """Return the package of SYSTEM_PYTHON_VERSION, built by that release's own scripts."""
+    package = _CACHE / f"holdfast_{SYSTEM_PYTHON_VERSION}_amd64.deb"
+    if package.exists():
+        return package
+    _CACHE.mkdir(exist_ok=True)
+    script = f"""
+        git -C "$0" archive {_SYSTEM_PYTHON_COMMIT} | tar -x
+        packaging/build-wheels "$1" . dist
+        packaging/debian/build dist/holdfast_secrets-*.whl dist
+    """
+    with tempfile.TemporaryDirectory(dir=_CACHE) as work:
+        subprocess.run(["sh", "-ec", script, ROOT, sys.prefix], cwd=work, check=True)
+        Path(work, "dist", package.name).rename(package)
+    return package
+
+
+def build_root(package: Path, release: int) -> Path:
+    """Return the archive of a minimal Debian with systemd and no Python. What tests install is in apt's cache."""
     depends = subprocess.check_output(["dpkg-deb", "--field", package, "Depends"], text=True).strip()
-    base = _CACHE / "base.tar"
-    archive = _CACHE / f"{hashlib.sha256((depends + _PREPARE_ROOT).encode()).hexdigest()[:16]}.tar"
+    downloads = f"{_DOWNLOADS} {_DEBIAN_12_DOWNLOADS}" if release == 12 else _DOWNLOADS
+    digest = hashlib.sha256((depends + downloads + _PREPARE_ROOT).encode()).hexdigest()[:16]
+    archive = _CACHE / f"{SUITES[release]}-{digest}.tar"
+    if archive.exists():
+        return archive
+    script = """
+        mkdir -m 755 root
+        tar -xf "$0" -C root
+        cp /etc/resolv.conf /etc/hosts root/etc/
+        unshare --pid --mount-proc=root/proc --kill-child sh -ec \
+            'mount --rbind /dev root/dev; exec chroot root sh -ec "$0" "$1" "$2"' "$1" "$2" "$3"
+        tar -cf root.tar -C root .
+    """
+    base = _build_base(SUITES[release])
+    with tempfile.TemporaryDirectory(dir=_CACHE) as work:
+        subprocess.run(["sh", "-ec", script, base, _PREPARE_ROOT, depends, downloads], cwd=work, check=True)
+        Path(work, "root.tar").rename(archive)
+    return archive
+
+
+def _build_base(suite: str) -> Path:
+    archive = _CACHE / f"{suite}.tar"
     if archive.exists():
         return archive
     _CACHE.mkdir(exist_ok=True)
+    script = """
+        unshare --pid --mount-proc --kill-child debootstrap --variant=minbase "$0" root
+        tar -cf base.tar -C root .
+    """
     with tempfile.TemporaryDirectory(dir=_CACHE) as work:
-        if not base.exists():
-            subprocess.run([ROOT / "packaging/build-base", f"{work}/base.tar"], check=True)
-            Path(work, "base.tar").rename(base)
-        script = """
-            mkdir -m 755 root
-            tar -xf "$0" -C root
-            cp /etc/resolv.conf /etc/hosts root/etc/
-            unshare --pid --mount-proc=root/proc --kill-child sh -ec \
-                'mount --rbind /dev root/dev; exec chroot root sh -ec "$0" "$1"' "$1" "$2"
-            tar -cf root.tar -C root .
-        """
-        subprocess.run(["sh", "-ec", script, base, _PREPARE_ROOT, depends], cwd=work, check=True)
-        Path(work, "root.tar").rename(archive)
+        subprocess.run(["sh", "-ec", script, suite], cwd=work, check=True)
+        Path(work, "base.tar").rename(archive)
     return archive

@@ -1,72 +1,36 @@
-"""The Debian package on fresh hosts: the single node's tutorial, and each procedure of the package's page."""
+"""The .deb on fresh hosts: the single node's tutorial, and each procedure of the package's page."""
 
-import re
-from functools import partial
 from pathlib import Path
 
 import pytest
 from support.contained.machine import CommandError, Machine
-from support.manual.tutorial_steps import check_output, steps
-from support.processes.running import eventually_passes
+from support.manual.tutorial_steps import steps
 from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast import __version__
-from systemd.debian_files import NEXT_UI, NEXT_VERSION, build_next_package
+from systemd.debian_files import NEXT_VERSION, SUITES, SYSTEM_PYTHON_VERSION, build_system_python_package
 from systemd.debian_host import DebianHost, share
+from systemd.package_steps import (
+    CURL,
+    INITIALIZE,
+    INSTALL,
+    KEPT_FILES,
+    MAIN_PID,
+    REMAINING_FILES,
+    START,
+    UNSEAL,
+    check,
+    check_eventually,
+    check_serves,
+    check_snapshot_is_saved,
+    page_commands,
+    replace_worker,
+    running_directories,
+    version_directories,
+)
 
-INSTALL = "sudo apt-get install -y ./holdfast_OLD.deb"
-START = "sudo systemctl enable --now holdfast"
-UNSEAL = "for _ in 1 2 3; do holdfast operator unseal; done"
-INITIALIZE = f"holdfast operator init; {UNSEAL}; holdfast login; holdfast kv put secret/hello greeting=world"
-MAIN_PID = "sudo systemctl show --value -p MainPID holdfast"
 AUDIT_LOG = "/var/log/holdfast/default-audit-node-1.log"
 MEMBERS_EVENT = '"event": "members"'
-CURL = "curl -fsS --cacert /etc/holdfast/tls/ca.crt https://127.0.0.1:8200"
-KEPT_FILES = "sudo find /etc/holdfast /var/backups/holdfast -type f -exec sha256sum {} + | sort; id holdfast"
-
-
-def page_commands(heading: str) -> list[str]:
-    """Return the shell blocks of a section of the package's page."""
-    page = (ROOT / "docs/operations/debian-package.md").read_text()
-    section = page.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
-    return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
-
-
-def check(host: DebianHost, script: str, expected: str) -> None:
-    check_output(host.interact(script), expected)
-
-
-def check_eventually(host: DebianHost, script: str, expected: str) -> None:
-    eventually_passes(partial(check, host, script, expected), script)
-
-
-def check_serves(host: DebianHost, version: str) -> None:
-    """Require that the node has the secret, and the code and the web UI of `version`."""
-    check_eventually(host, "holdfast kv get -field=greeting secret/hello", "world")
-    check(host, "holdfast status", f"Version {version}")
-    assert (NEXT_UI in host.run(f"{CURL}/ui/")) == (version == NEXT_VERSION)
-
-
-def check_snapshot_is_saved(host: DebianHost) -> None:
-    check_eventually(host, "sudo ls /var/backups/holdfast", "holdfast-….hfsnap")
-
-
-def version_directories(host: DebianHost) -> set[str]:
-    return set(host.run("ls /usr/lib/holdfast/versions").split())
-
-
-def running_directories(host: DebianHost) -> set[str]:
-    """Return the directories that the node's processes have in their command lines or have libraries from."""
-    files = host.run("for pid in $(pgrep -u holdfast); do sudo cat /proc/$pid/{cmdline,maps}; done")
-    return set(re.findall(r"/usr/lib/holdfast/(?:versions/)?([^/]+)", files))
-
-
-def replace_worker(host: DebianHost) -> None:
-    """Kill the worker, and wait until the node has started another, which imports everything again."""
-    workers = "pgrep -u holdfast -f holdfast.server.workers"
-    killed = host.run(workers)
-    host.run(f"sudo kill -9 {killed}")
-    check_eventually(host, f"pid=$({workers}); [ $pid != {killed} ]; sudo grep -c uvloop /proc/$pid/maps", "…")
 
 
 def test_tutorial_from_installation_to_three_nodes(machine: Machine, host: DebianHost) -> None:
@@ -98,9 +62,11 @@ def test_tutorial_from_installation_to_three_nodes(machine: Machine, host: Debia
     check_eventually(host, "holdfast login; holdfast kv get -field=greeting secret/hello", "…world")
 
 
-def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, package: Path, tmp_path: Path) -> None:
-    share(machine, {"next.deb": build_next_package(package, tmp_path)})
+@pytest.mark.parametrize("release", SUITES)
+def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, next_package: Path) -> None:
+    share(machine, {"next.deb": next_package})
     host.run(f"cp /share/next.deb holdfast_NEW.deb; {INSTALL}")
+    assert host.run("find /usr/bin -name 'python*'") == ""
     assert host.run(MAIN_PID) == "0"
     host.interact(f"echo 'workers: 1' | sudo tee -a /etc/holdfast/node.yaml; {START}; {INITIALIZE}")
     check_snapshot_is_saved(host)
@@ -135,13 +101,51 @@ def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, pack
     check_eventually(host, f"{CURL}/v1/secret/data/hello -H 'X-Vault-Token: {host.token}'", "…world…")
     assert (host.run(MAIN_PID), running_directories(host)) == (pid, third)
     host.reboot()
-    assert host.run("sudo find /usr /etc -name '*holdfast*'") == "/etc/holdfast"
+    assert host.run(REMAINING_FILES) == "/etc/holdfast"
 
     host.interact(f"{INSTALL}; {START}; {UNSEAL}")
     check_serves(host, __version__)
     host.interact(*page_commands("Remove"))
-    assert host.run("sudo find /usr /etc -name '*holdfast*'") == "/etc/holdfast"
+    assert host.run(REMAINING_FILES) == "/etc/holdfast"
     assert host.run(KEPT_FILES) == kept
+
+
+@pytest.mark.parametrize(
+    "upgrade",
+    [
+        f"{INSTALL} --autoremove",
+        f"{INSTALL}; sudo apt-get autoremove -y -o APT::AutoRemove::SuggestsImportant=false",
+    ],
+    ids=["with the upgrade", "afterwards"],
+)
+def test_autoremove_keeps_the_python_of_a_running_node(machine: Machine, host: DebianHost, upgrade: str) -> None:
+    share(machine, {"released.deb": build_system_python_package()})
+    install_released = "sudo apt-get install -y --allow-downgrades --no-install-recommends /share/released.deb"
+    host.interact(f"{install_released}; echo 'workers: 1' | sudo tee -a /etc/holdfast/node.yaml; {START}; {INITIALIZE}")
+    pid = host.run(MAIN_PID)
+
+    host.run(upgrade)
+    replace_worker(host)
+    check_serves(host, SYSTEM_PYTHON_VERSION)
+    assert host.run(MAIN_PID) == pid
+
+    host.reboot()
+    host.run("sudo apt-get autoremove -y -o APT::AutoRemove::SuggestsImportant=false; test ! -e /usr/bin/python3.11")
+    host.interact(UNSEAL)
+    replace_worker(host)
+    check_serves(host, __version__)
+
+    host.run(install_released)
+    host.reboot()
+    host.interact(UNSEAL)
+    check_serves(host, SYSTEM_PYTHON_VERSION)
+
+
+def test_node_runs_by_hand_before_its_first_start(host: DebianHost) -> None:
+    host.run(f"{INSTALL}; sudo -u holdfast setsid --fork holdfastd --config /etc/holdfast/node.yaml &> node.log")
+    check_eventually(host, "cat node.log", '…"event": "ready"…')
+    host.interact(INITIALIZE)
+    check_serves(host, __version__)
 
 
 def test_audit_log_is_bounded_and_an_existing_configuration_gets_none(host: DebianHost) -> None:
@@ -170,10 +174,10 @@ def test_installation_resumes_after_each_interruption(host: DebianHost) -> None:
         touch vault/usr/bin/vault vault/lib/systemd/system/vault.service
         printf '%s: %s\n' Package vault Version 1 Architecture all Maintainer a Description a > vault/DEBIAN/control
         dpkg-deb --build vault
-        sudo apt-get install -y ./vault.deb python3.11 ca-certificates procps
+        sudo apt-get install -y ./vault.deb ca-certificates procps
         sudo dpkg --unpack holdfast_OLD.deb
     """)
-    for program in ("useradd", "cp", "sed", "sync", "install", "chgrp"):
+    for program in ("useradd", "install", "ln", "cp", "sed", "sync", "chgrp"):
         script = f"""
             mkdir {program}
             printf '#!/bin/sh\nPATH=/usr/sbin:/usr/bin {program} "$@"\nkill -9 0\n' > {program}/{program}
@@ -216,7 +220,7 @@ def test_node_with_its_configuration_elsewhere_gets_no_second_one(host: DebianHo
 def test_manual_installation_keeps_running_until_it_is_switched(machine: Machine, host: DebianHost) -> None:
     share(machine, {"holdfast.service": ROOT / "packaging/systemd/holdfast.service"})
     host.run("""
-        sudo apt-get install -y python3.11 procps
+        sudo apt-get install -y procps
         dpkg-deb --extract holdfast_OLD.deb files
         sudo mv files/usr/lib/holdfast/package /opt/holdfast
         sudo sed -i '1s|/usr/lib/holdfast/package|/opt/holdfast|' /opt/holdfast/bin/holdfast*

@@ -31,7 +31,7 @@ from support.servers.oidc_provider import CLIENT_SECRET, followed, oidc_provider
 from support.servers.postgres import Postgres, postgres
 
 from holdfast.auth.jwt.browser import COMMAND_URI
-from systemd.debian_files import NEXT_VERSION, build_next_package
+from systemd.debian_files import NEXT_VERSION
 from systemd.debian_host import DebianHost, share
 from systemd.terminal import Answers, Terminal, open_terminal
 
@@ -290,8 +290,8 @@ def check_nothing_is_logged(reader: Reader, other_logs: Mapping[str, str]) -> No
     assert leaks == ["the journal has the administrator's token", "the journal has a token"]
 
 
-def test_first_hour(machine: Machine, host: DebianHost, package: Path, tmp_path: Path) -> None:
-    share(machine, {"next.deb": build_next_package(package, tmp_path)})
+def test_first_hour(machine: Machine, host: DebianHost, next_package: Path) -> None:
+    share(machine, {"next.deb": next_package})
     with ExitStack() as stack:
         reader = Reader(machine, host, follow_tutorial(machine, host, stack))
         reader.secrets |= {f"unseal key {number}": key for number, key in enumerate(host.keys, 1)}
