@@ -31,6 +31,8 @@ unreached:
       - sys/restore-repair/*
   - reason: It needs an HSM. test_managed_keys.py sends it empty and blank values.
     parameters: [sys/managed-keys/*]
+  - reason: It needs an HSM. An empty value names no managed key, and test_engines_ssh_hsm.py sends a blank one.
+    parameters: [ssh/config/ca managed_key_*]
   - reason: It needs a plugin's executable.
     parameters: [sys/plugins/*]
   - reason: The three parameters are the parts of a signed message, which an empty one invalidates.
