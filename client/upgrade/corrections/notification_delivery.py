@@ -6,9 +6,9 @@ CORRECTIONS = (
     Correction(
         feature="Audit and monitoring",
         area="owners of subscriptions",
-        change="A subscription [stops](../notifications.md#when-the-owner-loses-access) if its owner's alias was"
-        " deleted or moved, or its AppRole has another role ID. Any change of the owner's access to the selected paths"
-        " sends the gap `access`",
+        change="A subscription [stops](../operations/notifications.md#when-the-owner-loses-access) if its"
+        " owner's alias was deleted or moved, or its AppRole has another role ID. Any change of the owner's access to"
+        " the selected paths sends the gap `access`",
         action="Run `holdfast notification list`, and set the URL of each subscription that has stopped",
         reason="security",
         advisories=("HF-210",),
