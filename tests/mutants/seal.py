@@ -153,7 +153,7 @@ MUTANTS = (
     Mutant(
         "waking_node_runs_node_operations",
         "a node that may have been removed forwards an operator's requests",
-        Edit("core/pipeline/node_operations.py", "NodeOperations.handle", "not is_status_or_seal", "False"),
+        Edit("core/pipeline/node_operations.py", "NodeOperations._dispatch", "not is_status_or_seal", "False"),
         (_STALLS + "waking_node_serves_only_its_status_and_the_seal",),
     ),
     Mutant(
