@@ -15,6 +15,7 @@ from support.virtual.notified_sites import (
     URL,
     Inbox,
     add_expiring_issuer,
+    allow,
     ask,
     create_user,
     notified,
@@ -23,7 +24,7 @@ from support.virtual.notified_sites import (
     subscribe,
 )
 from support.virtual.owner_logins import CREDENTIAL, METHODS, Holder, replace_providers
-from support.virtual.simulated_sites import Site
+from support.virtual.simulated_sites import PERFORMANCE, Site
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.notifications.coverage import SEES_NO_SECRET
@@ -265,3 +266,29 @@ async def test_expired_secret_id_changes_nothing(inbox: Inbox, site: Site) -> No
     await subscribe(await log_in_approle(site, secret_id_ttl=1, token_ttl=2))
     await inbox.take(3)
     assert await is_sent(inbox, site)
+
+
+@notified(2)
+async def test_role_that_was_recreated_while_a_secondary_was_cut_off_revives_nothing_there(
+    inbox: Inbox, primary: Site, secondary: Site
+) -> None:
+    await log_in_approle(primary)
+    await primary.write("auth/approle/role/admin", role_id="admin", token_policies=["admin"])
+    await primary.write("sys/policies/acl/admin", policy='path "sys/*" { capabilities = ["update", "sudo"] }')
+    logins = [
+        {"role_id": name, "secret_id": (await primary.write(f"auth/approle/role/{name}/secret-id"))["secret_id"]}
+        for name in ("admin", "ada")
+    ]
+    await secondary.follow(primary, PERFORMANCE)
+    issued = [await secondary.cluster.request("update", "auth/approle/login", login) for login in logins]
+    admin, owner = (Site(secondary.cluster, one.auth["client_token"], {}) for one in issued)
+    await allow(admin)
+    await subscribe(owner)
+    assert await is_sent(inbox, primary)
+    primary.disconnect(secondary)
+    await ask(primary, "delete", "auth/approle/role/ada")
+    await primary.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"])
+    await put(primary, "db")
+    primary.cluster.network.cut.clear()
+    assert await inbox.take(60) == []
+    assert (await ask(owner, "read", APP))["warnings"] == [Loss.ACCOUNT.text]
