@@ -123,9 +123,11 @@ class ActionRunner:
         """
         try:
             return await self._dispatch(request, declared)
-        except Unavailable:
-            access = declared.action.in_outage
-            if access is None or not access.was_authorized(request):
+        except HoldfastError as error:
+            if (access := declared.action.in_outage) is None:
+                raise
+            was_authorized = access.end_reader(request)
+            if not (was_authorized and isinstance(error, Unavailable)):
                 raise
         finishing = dataclasses.replace(declared.action, run=access.finish)
         return await self._run(request, dataclasses.replace(declared, action=finishing), NOBODY)

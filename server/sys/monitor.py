@@ -71,7 +71,7 @@ class LogMonitor:
             "Read new log lines. Over HTTP, they are streamed.",
             parameters,
             on_leader=False,
-            in_outage=OutageAccess(STALE_S, self._was_authorized, self._finish),
+            in_outage=OutageAccess(STALE_S, self._end_reader, self._finish),
             presentation=NO_FORM,
         )
         return sys_mount("monitor", "This node's log.", PathSpec("", {Operation.READ: read}, "This node's log."))
@@ -100,8 +100,8 @@ class LogMonitor:
         self._finish_until_s = {reader: until_s for reader, until_s in self._finish_until_s.items() if until_s > now_s}
         self._finish_until_s[_identify_reader(request)] = now_s + FINISH_S
 
-    def _was_authorized(self, request: Request) -> bool:
-        until_s = self._finish_until_s.get(_identify_reader(request), 0.0)
+    def _end_reader(self, request: Request) -> bool:
+        until_s = self._finish_until_s.pop(_identify_reader(request), 0.0)
         return isinstance(request.data.get("after"), int) and asyncio.get_running_loop().time() < until_s
 
     async def _finish(self, ctx: ActionContext) -> Response:

@@ -80,8 +80,8 @@ class OutageAccess:
 
     stale_s: float
     """For how long the node's own state authorizes it, once the node cannot confirm that this state is current."""
-    was_authorized: Callable[[Request], bool]
-    """Returns whether a request continues one that was authorized moments ago."""
+    end_reader: Callable[[Request], bool]
+    """Forgets the sender of a failed request. Returns whether it continued one that was authorized moments ago."""
     finish: Run
     """Responds to such a request, without an audit entry, if the node can no longer authorize or audit it."""
 

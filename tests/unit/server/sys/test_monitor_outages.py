@@ -57,6 +57,8 @@ def test_only_a_current_reader_gets_the_last_lines(
         await site.enable_audit("first")
         reader = Reader(site)
         stranger = Reader(site, await create_token(site))
+        late = Reader(site, await create_token(site))
+        await late.read()
         await reader.read()
         stranger.after = reader.after
         await begin_outage(site)
@@ -64,12 +66,12 @@ def test_only_a_current_reader_gets_the_last_lines(
         page = await reader.read()
         assert page["is_last"]
         assert any("the cause" in line for line in page["lines"])
-        for denied in (stranger, Reader(site)):
+        for denied in (stranger, Reader(site), reader):
             with pytest.raises(error):
                 await denied.read()
         await asyncio.sleep(FINISH_S)
         with pytest.raises(error):
-            await reader.read()
+            await late.read()
 
     run_sites(check, 1)
 
@@ -81,6 +83,9 @@ def test_revoked_token_gets_no_last_lines() -> None:
         await reader.read()
         await site.write("auth/token/revoke", token=token)
         with pytest.raises(Unauthenticated):
+            await reader.read()
+        await seal(site)
+        with pytest.raises(Sealed):
             await reader.read()
 
     run_sites(check, 1)
