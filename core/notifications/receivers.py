@@ -26,8 +26,8 @@ from holdfast.core.plugin.forms import Networks
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented
 
 AUTHORIZATION_DROPPED = (
-    "the Authorization header was dropped, because the host has changed, or someone other than the owner has changed"
-    " the URL or the CA. If the receiver needs it, send authorization with url"
+    "the Authorization header was dropped, because the host has changed, or the token's entity or policies are not"
+    " those of the previous owner. If the receiver needs it, send authorization with url"
 )
 
 DESTINATION_FIELDS: Mapping[str, Field] = {
@@ -123,9 +123,7 @@ async def apply_receiver(ctx: HandlerContext, tree: StorageView, before: Subscri
 
 
 def _keeps_authorization(ctx: HandlerContext, before: Subscription, after: Subscription) -> bool:
-    """Another caller might receive the header at another path of a shared host."""
-    if (before.url, before.ca_cert) == (after.url, after.ca_cert):
-        return True
+    """A new owner might receive the header at another path of a shared host, after this write or a later one."""
     try:
         check_owners_rights(ctx, before.owner)
     except PermissionDenied:

@@ -150,7 +150,8 @@ async def test_authorization_is_sent_only_where_it_was_meant_to_go(inbox: Inbox,
     owner = await create_user(site, "owner", MANAGE + SUBSCRIBE)
     other = await create_user(site, "other", MANAGE + SUBSCRIBE)
     assert await change(other, format="slack") == ("Bearer a", False)
-    assert await change(other, url=URL) == ("Bearer a", False)
+    assert await change(owner, url=URL) == ("Bearer a", False)
+    assert await change(other, url=URL) == (None, True)  # as the owner, it could then choose another path
     assert await change(owner, url=f"https://{HOST.upper()}:443/new") == ("Bearer a", False)
     assert await change(other, url=f"{URL}/new") == (None, True)
     assert await change(owner, url="https://other.test/") == (None, True)
