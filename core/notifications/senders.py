@@ -43,6 +43,9 @@ SKIPPED = "a failing message was skipped, and no other has arrived since"
 
 _CONSENSUS_TIMEOUT_S = 5.0
 
+_START_INTERVAL_S = 0.004
+"""The least time between the starts of one namespace's attempts. Many busy threads would starve the event loop."""
+
 log = structlog.stdlib.get_logger(__name__)
 
 
@@ -61,21 +64,22 @@ class Senders:
         self._running: dict[str, asyncio.Event] = {}
         """By subscription ID. The event ends the pause after a failure."""
         self._changed: set[str] = set()
+        self._turns = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        """By namespace."""
         self._rejections = defaultdict[str, Rejections](Rejections)
 
     def start(self, subscriptions: Iterable[Subscription]) -> None:
         """Skip what the owners have asked to skip, and start or wake the senders that have work."""
-        for one in subscriptions:
-            self._skip_if_asked(one)
-            if one.id in self._running:
-                if one.id in self._changed:
-                    self._running[one.id].set()
-            elif not one.is_paused and self._outbox.find_next(one.id) is not None:
-                self._running[one.id] = asyncio.Event()
-                self._tasks.spawn(self._run(one), name="notification sender")
         for subscription_id in self._changed:
             self._rejections.pop(subscription_id, None)
+            if (changed := self._running.get(subscription_id)) is not None:
+                changed.set()
         self._changed.clear()
+        for one in subscriptions:
+            self._skip_if_asked(one)
+            if one.id not in self._running and not one.is_paused and self._outbox.find_next(one.id) is not None:
+                self._running[one.id] = asyncio.Event()
+                self._tasks.spawn(self._run(one), name="notification sender")
 
     def retry_now(self, subscription_ids: Collection[str]) -> None:
         """Let the next `start` end the pauses of subscriptions that were changed or deleted."""
@@ -185,6 +189,9 @@ class Senders:
 
     async def _send(self, known: Subscription, waiting: Waiting) -> Result:
         services = self._services
+        turn = self._turns[known.namespace_uuid]
+        await turn.acquire()
+        asyncio.get_running_loop().call_later(_START_INTERVAL_S, turn.release)
         subscription, destinations = await self._read_current(known)
         if not selects_message(subscription, waiting.message):
             self._outbox.finish(subscription.id, waiting, is_delivered=False)
