@@ -1,3 +1,5 @@
+"""The rig that all tests of the controllers share."""
+
 from collections.abc import Iterator
 
 import pytest
