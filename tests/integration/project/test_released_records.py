@@ -48,6 +48,7 @@ GATED: dict[str, str] = {
     "core.notifications.messages:AttentionItem.remaining_reason": "`Survey` sets it only at the level",
     "core.notifications.messages:AttentionItem.reminder_days": "`Survey` sets it only at the level",
     "core.notifications.records:Destinations.proxied_hosts": "`proxied_hosts` requires the level",
+    "core.notifications.records:Progress.has_failed_message": "`Outbox` sets it only at the level",
     "core.notifications.records:Progress.warnings": "`Outbox.set_warnings` sets them only at the level",
     "core.notifications.records:Subscription.authorization": "`authorization` requires the level",
     "core.notifications.records:Subscription.is_gone": "`Senders` pauses on 410 only at the level",
