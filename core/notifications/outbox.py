@@ -177,8 +177,9 @@ class Outbox:
 
     def note_undelivered(self, subscription_id: str) -> None:
         """Keep a subscription's failure until its receiver accepts a message that is not a gap."""
-        if subscription_id in self.progress:
+        if subscription_id in self.progress and subscription_id not in self._unproven:
             self._unproven.add(subscription_id)
+            self._update(subscription_id)
 
     def fail(self, subscription_id: str, error: str) -> None:
         """Record a failed attempt. One that fails like the last changes no record."""
@@ -217,7 +218,8 @@ class Outbox:
         """Return whether a subscription is failing, and not only because of a gap that waits."""
         progress = self.progress[subscription_id]
         has_other_gap = progress.gap is not None and progress.gap.gap is not GapReason.REJECTED
-        return bool(progress.error) and (bool(self._queues[subscription_id]) or not has_other_gap)
+        is_likely = bool(self._queues[subscription_id]) or not has_other_gap  # the record may predate level 8
+        return bool(progress.error) and (progress.has_failed_message or is_likely)
 
     def _enqueue(self, number: int, message: Message, recipients: Sequence[str]) -> None:
         if not recipients:
@@ -242,7 +244,12 @@ class Outbox:
             self._writes[f"{MESSAGES}/{number}"] = None
 
     def _update(self, subscription_id: str, **changes: object) -> None:
-        progress = replace(self.progress[subscription_id], waiting=len(self._queues[subscription_id]), **changes)
+        progress = replace(
+            self.progress[subscription_id],
+            waiting=len(self._queues[subscription_id]),
+            has_failed_message=subscription_id in self._unproven and self.level >= FeatureLevel.V0_9,
+            **changes,
+        )
         self.progress[subscription_id] = progress
         self._uncounted.discard(subscription_id)
         self._writes[f"{PROGRESS}/{subscription_id}"] = progress
