@@ -84,8 +84,9 @@ def destinations(app: App) -> None:
 @click.option(
     "--authorization",
     metavar="VALUE",
-    help="The Authorization header's value, @FILE, or - for standard input. Empty removes it. Needs -url.",
+    help="The Authorization header's value, @FILE, or - for standard input. Needs -url.",
 )
+@click.option("--remove-authorization", is_flag=True, help="Send no Authorization header any more. Needs -url.")
 @click.option("--message-format", type=click.Choice(["standard", "slack"]), help="The form of the messages.")
 @click.option("--type", "types", multiple=True, metavar="PATTERN", help="Type to send. Can be repeated.")
 @click.option("--path", "paths", multiple=True, metavar="PATTERN", help="Path to report on. Can be repeated.")
@@ -97,6 +98,7 @@ def write(
     url: str | None,
     receiver_ca: IO[str] | None,
     authorization: str | None,
+    remove_authorization: bool,  # noqa: FBT001
     message_format: str | None,
     types: tuple[str, ...],
     paths: tuple[str, ...],
@@ -114,15 +116,21 @@ def write(
       holdfast notification write owners -url=- -message-format=slack -type='attention/*' -type='expiry/*'
       holdfast notification write deploy -paused=false
     """
+    if remove_authorization and authorization is not None:
+        raise click.UsageError("Pass either -authorization or -remove-authorization.")
     credentials = _read_credentials(app, url=url, authorization=authorization)
     if credentials.get("url") == "":
         raise InvalidArgument("-url is empty: give the receiver's HTTPS URL", field="url")
+    if credentials.get("authorization") == "":
+        raise InvalidArgument(
+            "-authorization is empty: give the header's value, or pass -remove-authorization", field="authorization"
+        )
     with _connect(app) as notifications:
         secret = notifications.write(
             name,
             url=credentials.get("url"),
             ca_cert=None if receiver_ca is None else receiver_ca.read(),
-            authorization=credentials.get("authorization"),
+            authorization="" if remove_authorization else credentials.get("authorization"),
             message_format=message_format,
             types=list(types) or None,
             paths=list(paths) or None,

@@ -63,6 +63,9 @@ def test_command_manages_tests_and_rotates_a_subscription(tmp_path: Path) -> Non
             verify(second, receiver.requests[-1])
         (tmp_path / "header").write_text("Bearer header-credential\n")
         holdfast(f"notification write app -url=- -authorization=@{tmp_path}/header", stdin=f"{receiver.url}/credential")
+        (tmp_path / "header").write_text("\n")
+        emptied = f"notification write app -url={receiver.url} -authorization=@{tmp_path}/header"
+        assert "-authorization is empty" in holdfast(emptied, code=2).err
         assert "none was skipped" in holdfast("notification skip app", code=2).err
         receiver.answer = lambda request: 410 if b"kv-v2/" in request.body else 200
         holdfast("kv put secret/a password=newer")
@@ -72,6 +75,9 @@ def test_command_manages_tests_and_rotates_a_subscription(tmp_path: Path) -> Non
         eventually(lambda: '"waiting": 0' in holdfast("notification read app -format=json").out, "it is skipped")
         holdfast("notification write app -paused=false")
         eventually(lambda: verify(third, receiver.requests[-1])["type"] == "gap", "a gap arrives instead")
+        holdfast(f"notification write app -url={receiver.url}/credential -remove-authorization")
+        holdfast("notification test app")
+        assert "Authorization" not in receiver.requests[-1].headers
         holdfast("notification write app -paused=true")
         assert "paused" in holdfast("notification list").out
         shown = holdfast("notification read app").out
