@@ -67,6 +67,10 @@ PER_CLUSTER_MAX = 500
 TEST_TIMEOUT_S = 5.0
 """Shorter than a client's usual deadline."""
 
+TEST_TIMED_OUT = (
+    f"{transport.TIMED_OUT}: a test waits {TEST_TIMEOUT_S:.0f} seconds, and other messages {transport.TIMEOUT_S:.0f}"
+)
+
 _GLOBS_MAX = 32
 _GLOB_CHARS_MAX = 256
 
@@ -212,7 +216,11 @@ class NotificationsEngine:
                 subscription = replace(subscription, **{field: without_blank(globs)})
         known = (*self._event_types, *ITEM_TYPES)
         if not all(any(matches_type(one, glob) for one in known) for glob in subscription.types):
-            raise InvalidArgument(f"each of types must match one of {', '.join(known)}", field="types")
+            raise InvalidArgument(
+                f"each of types must match one of {', '.join(known)}. A pattern for a rotation, a renewal or a reminder"
+                ' must spell out the part before the "/", as in database/*',
+                field="types",
+            )
         if ctx.data["types"] and any(selects_type(subscription, one) and not matches_type(one, "*") for one in known):
             level.require(FeatureLevel.V0_9, "a subscription to rotations, renewals or reminders")
         if any(glob.startswith("/") or glob.endswith("/") for glob in subscription.paths):
@@ -233,7 +241,8 @@ class NotificationsEngine:
         self._check_side_effects()
         hashable = replace(subscription, login=None)  # a login's metadata is a dict, and sending does not need it
         result = await ctx.compute(self._post_test, hashable, await receivers.load_destinations(tree))
-        return Response(data={"delivered": not result.error, "error": result.error})
+        error = TEST_TIMED_OUT if result.error == transport.TIMED_OUT else result.error
+        return Response(data={"delivered": not error, "error": error})
 
     def _post_test(self, subscription: Subscription, allowed: Destinations) -> Result:
         now = self._runtime.now()

@@ -15,6 +15,7 @@ from support.virtual.notified_sites import (
     MANAGE,
     SUBSCRIPTIONS,
     Inbox,
+    allow,
     ask,
     create_user,
     notified,
@@ -22,8 +23,10 @@ from support.virtual.notified_sites import (
     run_notified,
     subscribe,
 )
-from support.virtual.simulated_sites import Site
+from support.virtual.simulated_sites import PERFORMANCE, Site
 
+from holdfast.core.notifications import transport
+from holdfast.core.notifications.retries import Result
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
@@ -287,3 +290,39 @@ def test_static_role_is_announced_with_each_new_password(name: str) -> None:
         }
 
     run_notified(check, method=engine.create)
+
+
+def test_secondary_announces_a_rotation_once_it_serves_the_new_password() -> None:
+    engine = ENGINES["database"]
+    path = f"accounts/{engine.credentials_path}"
+
+    async def check(inbox: Inbox, london: Site, paris: Site) -> None:
+        async def redeploy(*arguments: Any) -> Result:
+            deployed.append((await ask(paris, "read", path))["password"])
+            return await inbox.exchange(*arguments)
+
+        deployed: list[str] = []
+        await london.write("sys/mounts/accounts", type="database")
+        await london.write(f"accounts/{engine.config_path}", **engine.config)
+        await london.write(f"accounts/{engine.role_path}", username="app", rotation_period="1h", **engine.role)
+        await paris.follow(london, PERFORMANCE)
+        await allow(paris)
+        await subscribe(paris, types=["database/rotate"])
+        with mock.patch.object(transport, "exchange", redeploy):
+            await london.write("accounts/rotate-role/app")
+            assert pick((await take(inbox))["app"], "type") == ["database/rotate"]
+        assert deployed == [(await ask(london, "read", path))["password"]]
+
+    run_notified(check, 2, method=engine.create)
+
+
+@notified(3, as_members=True)
+async def test_next_leader_sends_a_waiting_reminder_once(inbox: Inbox, leader: Site, *_others: Site) -> None:
+    await add_issuer(leader, 3)
+    inbox.failing.add("app")
+    await subscribe(leader, types=["expiry/*"])
+    await asyncio.sleep(5)
+    leader.cluster.crash()
+    inbox.failing.clear()
+    assert await inbox.take(SURVEY_S) == [mock.ANY]
+    assert len({attempt.headers["webhook-id"] for attempt in inbox.attempts}) == 1

@@ -179,6 +179,30 @@ async def test_drop_stays_visible_until_a_real_message_arrives(inbox: Inbox, sit
 
 
 @notified()
+async def test_skip_stays_visible_if_another_gap_waits_during_a_restart(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/mounts/old", type="kv")
+    await reject(inbox, site, b"", 502)
+    await put(site, "a")
+    await asyncio.sleep(3)
+    await site.write(f"{APP}/skip")
+    await asyncio.sleep(1)
+    await ask(site, "delete", "sys/mounts/old")
+    await asyncio.sleep(3)
+    await restart(site)
+    inbox.rejected.clear()
+    assert (await inbox.take(10), await read_state(site)) == (["app gap mount_changed"], ("failing", 0))
+    await put(site, "b")
+    await asyncio.sleep(3)
+    inbox.rejected.add(b"")
+    await ask(site, "delete", "sys/mounts/secret")
+    await asyncio.sleep(3)
+    await restart(site)
+    inbox.rejected.clear()
+    await asyncio.sleep(10)
+    assert await read_state(site) == ("active", 0)
+
+
+@notified()
 async def test_accepted_gap_does_not_restart_a_failure(inbox: Inbox, site: Site) -> None:
     await site.write("sys/mounts/old", type="kv")
     await reject(inbox, site, b"kv-v2/", 502)
@@ -212,6 +236,28 @@ def test_nothing_is_sent_before_retry_after_has_passed(status: int) -> None:
         assert [round(later.time_s - first.time_s) for first, later in pairwise(inbox.attempts)] == [40] * 4
 
     run_notified(test)
+
+
+@notified()
+async def test_deletion_ends_the_wait_for_retry_after(inbox: Inbox, site: Site) -> None:
+    def count_senders() -> int:
+        return sum(task.get_name() == "notification sender" for task in asyncio.all_tasks())
+
+    await subscribe(site, "other", types=["kv-v1/*"])
+    await reject(inbox, site, b"", 503, "3600")
+    await put(site, "a")
+    await asyncio.sleep(3)
+    assert count_senders() == 1
+    await ask(site, "delete", APP)
+    await asyncio.sleep(3)
+    assert count_senders() == 0
+
+
+@notified()
+async def test_timeout_of_a_test_says_that_other_messages_wait_longer(inbox: Inbox, site: Site) -> None:
+    await subscribe(site)
+    inbox.hanging.add("app")
+    assert "5 seconds, and other messages 30" in (await site.write(f"{APP}/test"))["error"]
 
 
 @notified()
