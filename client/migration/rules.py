@@ -135,7 +135,7 @@ def mount_tuning(name: str, type_: str, config: Mapping[str, Any], report: AddFi
     for key in tuning.get("allowed_managed_keys", ()):
         reason = (
             f"its managed key {key} stays in the HSM or KMS, and is not imported: register a PKCS#11 key at"
-            " sys/managed-keys/pkcs11, and write allowed_managed_keys again to grant it"
+            " sys/managed-keys/pkcs11, and grant it by removing its name from allowed_managed_keys and adding it again"
         )
         report(Severity.NOTE, "mount", name, reason)
     if type_ == "approle" and not lockout.get("lockout_threshold"):  # unlike Vault, Holdfast locks no role by default

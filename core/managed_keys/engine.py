@@ -100,9 +100,9 @@ class ManagedKeysEngine:
         )
         save(view, name, registration)
         warnings += [
-            f"{path} names this key in allowed_managed_keys, which grants it only if you write that setting again"
+            f"{path} names this key in allowed_managed_keys: to grant the key, remove the name there and add it again"
             for path, mount in (await _read_mounts(ctx, view)).items()
-            if name in mount.config.allowed_managed_keys and not registration.is_granted(name, mount)
+            if name in mount.config.allowed_managed_keys and not registration.is_granted(mount)
         ]
         return Response(warnings=tuple(warnings))
 
@@ -114,9 +114,9 @@ class ManagedKeysEngine:
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = await self._authorize(ctx, view)
-        if await view.get(name) is None:
+        if (key := decode_registration(await view.get(name))) is None:
             return Response()
-        if paths := await _list_grants(ctx, view, name):
+        if paths := await _list_grants(ctx, view, key):
             raise FailedPrecondition(
                 f"the key is granted to {', '.join(paths)}: remove it from allowed_managed_keys there first"
             )
@@ -165,7 +165,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
         "type": "pkcs11",
         "any_mount": key.any_mount,
         "public_key": pem.decode(),
-        "granted_mounts": await _list_grants(ctx, view, name),
+        "granted_mounts": await _list_grants(ctx, view, key),
     }
     return Response(data=data)
 
@@ -184,9 +184,9 @@ def _read_name(ctx: HandlerContext) -> str:
     return name
 
 
-async def _list_grants(ctx: HandlerContext, view: StorageView, name: str) -> list[str]:
+async def _list_grants(ctx: HandlerContext, view: StorageView, key: Registration) -> list[str]:
     mounts = await _read_mounts(ctx, view)
-    return sorted(path for path, mount in mounts.items() if name in mount.config.granted_managed_keys)
+    return sorted(path for path, mount in mounts.items() if key.uuid in mount.config.granted_managed_keys)
 
 
 async def _read_mounts(ctx: HandlerContext, view: StorageView) -> Mapping[str, Mount]:

@@ -40,26 +40,33 @@ class Grants:
         return (await self.policies.ask(acl, acl.decide, access)).allowed
 
     async def apply(
-        self, ctx: HandlerContext, view: StorageView, mount: Mount, written: Sequence[str]
+        self, ctx: HandlerContext, view: StorageView, mount: Mount, previous: Sequence[str]
     ) -> tuple[Mount, tuple[str, ...]]:
         """Return a mount with the grants that follow from writing its `allowed_managed_keys`, and warnings.
 
-        Anyone who may tune the mount keeps or removes a grant. Only an operator adds one, for a registered key.
+        previous: that setting before the request.
+
+        Anyone who may tune the mount keeps or removes a grant. Only an operator creates one, by adding the name of a
+        registered key. Repeating a name grants nothing, because clients send back what someone else has stored.
         """
         if not isinstance(view, View):  # there are no registrations outside a node
             return mount, ()
         txn = transaction_of(view)
+        written = dict.fromkeys(mount.config.allowed_managed_keys)
         registrations = await read_registrations(txn, ctx.scope) if written else {}
-        granted = [
-            name
-            for name in dict.fromkeys(written)
-            if name in mount.config.granted_managed_keys
-            or (name in registrations and await self.is_operator(ctx, txn, name))
-        ]
-        config = msgspec.structs.replace(mount.config, granted_managed_keys=tuple(granted))
+
+        async def is_granted(name: str) -> bool:
+            if name in previous:
+                return registrations[name].uuid in mount.config.granted_managed_keys
+            return await self.is_operator(ctx, txn, name)
+
+        granted = {
+            name: registrations[name].uuid for name in written if name in registrations and await is_granted(name)
+        }
+        config = msgspec.structs.replace(mount.config, granted_managed_keys=tuple(granted.values()))
         others = [name for name in written if name not in granted]
         warning = (
-            f"allowed_managed_keys was stored, but does not grant {', '.join(others)}: register the key first, and"
-            f" write the setting again with {OPERATOR_RULE}"
+            f"allowed_managed_keys was stored, but does not grant {', '.join(others)}: register the key, remove the"
+            f" name from the setting, and add it again with {OPERATOR_RULE}"
         )
         return msgspec.structs.replace(mount, config=config), (warning,) if registrations and others else ()

@@ -312,7 +312,8 @@ class MountsEngine:
         managed_keys = (ctx.data if settings else ctx.data["config"] or {}).get("allowed_managed_keys")
         not_granted: tuple[str, ...] = ()
         if managed_keys is not None and self._grants is not None:
-            mount, not_granted = await self._grants.apply(ctx, view, mount, managed_keys)
+            previous = table.mounts[path].config.allowed_managed_keys if settings else ()
+            mount, not_granted = await self._grants.apply(ctx, view, mount, previous)
         if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
             (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
         record = await _encode_table(ctx.scope, view, {**table.mounts, path: mount})

@@ -86,7 +86,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     identity_token_key: str = ""
     trim_request_trailing_slashes: bool = False
     granted_managed_keys: tuple[str, ...] = ()
-    """Those of `allowed_managed_keys` that an operator has written. Only they count. Requires feature level 8."""
+    """The UUIDs of the keys that an operator has added to `allowed_managed_keys`. Requires feature level 8."""
 
 
 class SpecialPaths(msgspec.Struct, frozen=True, kw_only=True):

@@ -113,7 +113,7 @@ async def _read_managed_keys(txn: Transaction, scope: Scope, mounts: Sequence[Mo
             scope.path + MANAGED_KEYS + name,
             "managed-keys",
             ManagedHsmKey(key.label, key.object_id, key.public),
-            is_used=any(key.is_granted(name, mount) for mount in mounts),
+            is_used=any(key.is_granted(mount) for mount in mounts),
         )
         for name, key in (await read_registrations(txn, scope)).items()
     ]

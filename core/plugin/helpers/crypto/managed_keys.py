@@ -24,7 +24,8 @@ FOLDER = "managed-keys"
 NAME_PATTERN = "[a-z0-9_][a-z0-9_.-]{0,127}"
 
 _HOW_TO_GRANT = (
-    "an operator must register it at sys/managed-keys/pkcs11, and then write it to the mount's allowed_managed_keys"
+    "an operator must register it at sys/managed-keys/pkcs11 in the mount's namespace, and then add it to the mount's"
+    " allowed_managed_keys. If the name is already there, the operator must remove it first"
 )
 
 
@@ -51,9 +52,9 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True):
     """The other parameters, as they were written."""
     format: int = FORMAT
 
-    def is_granted(self, name: str, mount: Mount) -> bool:
-        """Return whether a mount of the same namespace may use this key, which is registered as `name`."""
-        return self.any_mount or name in mount.config.granted_managed_keys
+    def is_granted(self, mount: Mount) -> bool:
+        """Return whether a mount of the same namespace may use this key."""
+        return self.any_mount or self.uuid in mount.config.granted_managed_keys
 
 
 def decode_registration(record: bytes | None) -> Registration | None:
@@ -112,7 +113,7 @@ async def _find_by_public_key(view: StorageView, key: ManagedKey) -> Registratio
         return None
     txn, scope, mount = located
     named = await _read(txn, scope, key.name) if key.name else None
-    if named is not None and named.public == key.public and named.is_granted(key.name, mount):
+    if named is not None and named.public == key.public and named.is_granted(mount):
         return named  # the usual case, which needs no listing
     return next((other for other in (await _read_granted(view)).values() if other.public == key.public), None)
 
@@ -122,7 +123,7 @@ async def _read_granted(view: StorageView) -> dict[str, Registration]:
         return {}
     txn, scope, mount = located
     registrations = await read_registrations(txn, scope)
-    return {name: one for name, one in registrations.items() if one.is_granted(name, mount)}
+    return {name: one for name, one in registrations.items() if one.is_granted(mount)}
 
 
 async def read_registrations(txn: Transaction, scope: Scope) -> dict[str, Registration]:

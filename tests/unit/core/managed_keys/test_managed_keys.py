@@ -33,6 +33,7 @@ from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin.local_storage import local_storage
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import (
+    AlreadyExists,
     FailedPrecondition,
     InvalidArgument,
     NotFound,
@@ -285,15 +286,19 @@ async def test_only_operator_adds_grant(softhsm: SoftHsm) -> None:
         await node.assert_not_granted("ca", "k")
         enable = {"type": "signer", "config": {"allowed_managed_keys": ["k"]}}
         await node.ask("update", "sys/mounts/other", enable, token=owner)
+        await node.allow()
         assert await node.allow("k", token=await node.log_in("sys/mounts/*", f"{KEYS}/another"))
+        await node.allow()
         assert not await node.allow("k", token=await node.log_in("sys/mounts/*", f"{KEYS}/k"))
         await node.sign("ca", "k")
         await node.assert_not_granted("other", "k")
         assert (await node.ask("read", f"{KEYS}/k"))["granted_mounts"] == ["ca/"]
 
 
-async def test_update_without_sudo_neither_registers_nor_grants(softhsm: SoftHsm) -> None:
+@pytest.mark.parametrize("vault_mode", [False, True])
+async def test_update_without_sudo_neither_registers_nor_grants(softhsm: SoftHsm, vault_mode: bool) -> None:
     async with start(softhsm) as node:
+        await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
         await register(node, "k")
         await node.ask("update", "sys/policies/acl/p", {"policy": 'path "sys/*" { capabilities = ["update"] }'})
         token = await node.token_by("auth/token/create", {"policies": ["p"]})
@@ -327,9 +332,65 @@ async def test_value_from_before_registration_needs_confirmation(softhsm: SoftHs
         response = await node.respond("update", f"{KEYS}/k", {"key_label": "k", "allow_generate_key": True, **ECDSA})
         assert "ca/ names this key" in response.warnings[0]
         await node.ask("update", "sys/mounts/ca/tune", {"description": "an unrelated change"})
+        assert "remove the name" in (await node.allow("k"))[0]
         await node.assert_not_granted("ca", "k")
+        await node.allow()
         await node.allow("k")
         await node.sign("ca", "k")
+
+
+async def test_operator_who_adds_one_key_does_not_confirm_owners_name(softhsm: SoftHsm) -> None:
+    async with start(softhsm) as node:
+        await register(node, "k")
+        await node.allow("k", token=await node.log_in("sys/mounts/*"))
+        await register(node, "own", grant_to="ca")
+        await node.sign("ca", "own")
+        await node.assert_not_granted("ca", "k")
+
+
+async def test_mount_cannot_move_to_namespace_with_key_of_same_name(softhsm: SoftHsm) -> None:
+    async with start(softhsm) as node:
+        await register(node, "k", grant_to="ca")
+        await node.ask("update", "sys/namespaces/team")
+        await node.ask("update", f"team/{KEYS}/k", {"key_label": "team", "allow_generate_key": True, **ECDSA})
+        with pytest.raises(AlreadyExists, match="namespace"):
+            await node.ask("update", "sys/remount", {"from": "ca", "to": "team/ca"})
+
+
+async def test_recreated_mount_or_namespace_has_no_grant(softhsm: SoftHsm) -> None:
+    async with start(softhsm) as node:
+        await register(node, "k", grant_to="ca")
+        await node.ask("delete", "sys/mounts/ca")
+        enable = {"type": "signer", "config": {"allowed_managed_keys": ["k"]}}
+        await node.ask("update", "sys/mounts/ca", enable, token=await node.log_in("sys/mounts/*"))
+        await node.assert_not_granted("ca", "k")
+        await node.ask("update", "sys/namespaces/team")
+        await node.ask("update", f"team/{KEYS}/k", {"key_label": "k", "any_mount": True})
+        await node.ask("delete", "sys/namespaces/team")
+        await node.ask("update", "sys/namespaces/team")
+        await node.ask("update", "team/sys/mounts/ca", enable)
+        await node.assert_not_granted("team/ca", "k")
+    assert len(list_private_keys(softhsm, "k")) == 1
+
+
+@pytest.mark.parametrize("empty", [[], "", None], ids=repr)
+async def test_grant_agrees_with_setting_after_empty_value(softhsm: SoftHsm, empty: object) -> None:
+    async with start(softhsm) as node:
+        await register(node, "k", grant_to="ca")
+        await node.ask("update", "sys/mounts/ca/tune", {"allowed_managed_keys": empty})
+        is_listed = "allowed_managed_keys" in await node.ask("read", "sys/mounts/ca/tune")
+        assert is_listed == bool((await node.ask("read", f"{KEYS}/k"))["granted_mounts"])
+
+
+@pytest.mark.parametrize("rule", ['mfa_methods = ["totp"]', 'required_parameters = ["key_label"]'])
+async def test_tuning_does_not_bypass_restriction_of_operators_rule(softhsm: SoftHsm, rule: str) -> None:
+    async with start(softhsm) as node:
+        await register(node, "k")
+        policy = f'path "sys/mounts/*" {{ capabilities = {EVERYTHING} }}\n'
+        policy += f'path "{KEYS}/*" {{\n capabilities = {EVERYTHING}\n {rule}\n}}'
+        await node.ask("update", "sys/policies/acl/p", {"policy": policy})
+        await node.allow("k", token=await node.token_by("auth/token/create", {"policies": ["p"]}))
+        await node.assert_not_granted("ca", "k")
 
 
 async def test_any_mount_does_not_cross_namespace(softhsm: SoftHsm) -> None:
@@ -364,6 +425,7 @@ async def test_namespace_owner_is_not_operator(softhsm: SoftHsm) -> None:
                     await node.ask(operation, f"team/{KEYS}/{path}", data, token=owner)
             await node.allow("k", mount="team/sys/mounts/ca", token=owner)
             await node.assert_not_granted("team/ca", "k")
+            await node.allow(mount="team/sys/mounts/ca", token=owner)
         await node.allow("k", mount="team/sys/mounts/ca", token=operator)
         await node.sign("team/ca", "k")
 

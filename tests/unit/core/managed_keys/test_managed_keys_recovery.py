@@ -55,3 +55,15 @@ async def test_unsent_registrations_are_rows_and_apply_with_their_grant() -> Non
     stored = await sites.paris.ask("read", f"{KEYS}/ca")
     assert stored == await sites.london.ask("read", f"{KEYS}/ca")
     assert stored["granted_mounts"] == ["ssh/"]
+
+
+async def test_unsent_grant_does_not_apply_to_another_key_with_its_name() -> None:
+    sites = await Failover.start()
+    await sites.promote()
+    await sites.london.ask("update", f"{KEYS}/ca", {"key_label": "team"})
+    await sites.london.ask("update", "sys/mounts/ssh", {"type": "ssh", "config": {"allowed_managed_keys": ["ca"]}})
+    await sites.paris.ask("update", f"{KEYS}/ca", {"key_label": "company"})
+    await sites.unsent.apply(force=False)
+    assert "ssh/" in await sites.paris.ask("read", "sys/mounts")
+    stored = await sites.paris.ask("read", f"{KEYS}/ca")
+    assert (stored["key_label"], stored["granted_mounts"]) == ("company", [])
