@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Iterable, Mapping
 from functools import cache, partial
+from typing import Any
 
 import msgspec
 
+from holdfast.core.mounts.undeclared_parameters import requests_nothing
+from holdfast.core.mounts.vault_parameters import Rejected
 from holdfast.core.plugin import Field, HandlerContext, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.helpers.crypto import managed_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
@@ -15,9 +18,19 @@ from holdfast.core.plugin.helpers.crypto.signers import RemoteSigner, Signer
 from holdfast.core.plugin.internal.context import Handler
 from holdfast.core.plugin.internal.copies import copy_spec
 
+_NO_KEY = Rejected("managed_key_id managed_key_name", "")
+
+
+class _KeyReference(Text):
+    """Names a managed key. Values such as false, 0 and [] name none, because 0.8.0 accepted and ignored them."""
+
+    def read(self, value: Any, name: str) -> Any:
+        return "" if requests_nothing(_NO_KEY, value) else super().read(value, name)
+
+
 MANAGED_KEY_FIELDS: Mapping[str, Field] = {
-    "managed_key_name": Text("The name of a key in the HSM that an operator has granted to this mount."),
-    "managed_key_id": Text("The UUID of such a key, instead of its name.", label="Managed key ID"),
+    "managed_key_name": _KeyReference("The name of a key in the HSM that an operator has granted to this mount."),
+    "managed_key_id": _KeyReference("The UUID of such a key, instead of its name.", label="Managed key ID"),
 }
 
 

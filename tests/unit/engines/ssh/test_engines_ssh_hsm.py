@@ -79,7 +79,6 @@ async def test_requests_that_would_not_use_a_granted_key_are_rejected(softhsm):
         await register(node, "other")
         for data in (
             {"managed_key_name": "other"},
-            {"managed_key_name": " "},
             {"managed_key_id": "ca"},
             {"managed_key_name": "ca", "private_key": both.key_pem},
             {"managed_key_name": "ca", "public_key": PUBLIC},
