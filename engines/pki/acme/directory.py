@@ -161,7 +161,7 @@ def signed_handler(serve: AcmeHandler, *, jwk: bool = False, kid: bool = True) -
             await nonces.use(ctx, view, request.message.header.get("nonce"))
             response = await serve(request)
         except Problem as problem:
-            response = AcmeResponse(problem.to_response, problem.status, content_type="application/problem+json")
+            response = AcmeResponse(problem.to_response, problem.status, problem.headers, "application/problem+json")
         return await to_http_response(ctx, view, directory, response)
 
     return handler

@@ -18,14 +18,14 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.acme import accounts, jws, store
 from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse
-from holdfast.engines.pki.acme.problems import Problem, malformed
+from holdfast.engines.pki.acme.problems import Problem, SigningUnavailable, malformed
 from holdfast.engines.pki.acme.store import Authorization, Order
 from holdfast.engines.pki.issuance import issuance_steps as signing
 from holdfast.engines.pki.issuance import name_validation as names
 from holdfast.engines.pki.records import Certificate
 from holdfast.engines.pki.role import ANY_KEY, SUBJECT, Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, Subject, SubjectAltNames
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, Unavailable
 
 ORDER_TTL_S = store.DAY_S
 """The lifetime of an order and its authorizations."""
@@ -135,6 +135,8 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
         issued = (await signing.sign_and_store(ctx, asked.view, role, plan, instead_of_err="truncate")).data or {}
     except (InvalidArgument, FailedPrecondition, NotFound) as error:  # a fault of the issuer or role, not the client
         raise Problem("serverInternal", error.message) from None
+    except (Unavailable, Overloaded):
+        raise SigningUnavailable from None
     if not role.no_store:
         path = f"certs/{issued['serial_number'].replace(':', '-')}"
         record = await records.find(asked.view, path, Certificate)

@@ -11,6 +11,7 @@ _STATUS = {
     "rateLimited": 429,
     "serverInternal": 500,
 }
+_RETRY_AFTER_S = 10
 
 
 class Problem(Exception):
@@ -20,6 +21,7 @@ class Problem(Exception):
         super().__init__(detail)
         self.kind = kind
         self.detail = detail
+        self.headers: tuple[tuple[str, str], ...] = ()
 
     @property
     def status(self) -> int:
@@ -30,6 +32,19 @@ class Problem(Exception):
     def to_response(self) -> dict[str, Any]:
         """The problem document for the response body."""
         return {"type": f"urn:ietf:params:acme:error:{self.kind}", "detail": self.detail, "status": self.status}
+
+
+class SigningUnavailable(Problem):
+    """The issuer cannot sign for now. The reason is omitted, because anyone may have an account."""
+
+    def __init__(self) -> None:
+        super().__init__("serverInternal", "the CA cannot sign now: the order stays ready, so finalize it again later")
+        self.headers = (("Retry-After", str(_RETRY_AFTER_S)),)
+
+    @property
+    def status(self) -> int:
+        """The HTTP status code."""
+        return 503
 
 
 def malformed(detail: str) -> Problem:
