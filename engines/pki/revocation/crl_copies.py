@@ -22,8 +22,8 @@ from holdfast.engines.pki.signers import MANAGED_KEY_ERRORS, load_key, signer_of
 
 STATUSES = "upkeep/crls"
 
-COPY_BYTES_MAX = 1024 * 1024
-"""A larger CRL, with about 25,000 entries or more, has no copy."""
+COPY_BYTES_MAX = 1_000_000
+"""A larger CRL, with about 25,000 entries, has no copy. A complete and a delta CRL must fit into one transaction."""
 
 _PAUSE_S = 20
 """The shortest time between two attempts for an issuer. It is below the task's period."""

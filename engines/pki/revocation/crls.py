@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
+from collections.abc import Awaitable
 from dataclasses import dataclass, field
 
 import msgspec
@@ -111,7 +112,8 @@ async def _sign_or_use_earlier(
     """Return the current CRL of a managed key or, while the key cannot sign, the latest that has not expired."""
     draft = build.draft
     state = (await view.parsed(f"issuers/{issuer_id}", _ManagedCrls))[draft.is_delta]
-    if await _acquire(state.lock):
+
+    async def sign_and_release() -> None:
         try:
             if not build.der and abs(now_s - state.failed_at) >= RETRY_S:
                 copy = await crl_copies.find_copy(view, issuer_id, delta=draft.is_delta)
@@ -124,6 +126,9 @@ async def _sign_or_use_earlier(
             state.failed_at = now_s
         finally:
             state.lock.release()
+
+    if await _acquire(state.lock):
+        await _finish_despite_cancellation(sign_and_release())
     if build.der:
         return build.der
     if state.latest is None or state.latest.expires <= now_s:
@@ -132,6 +137,16 @@ async def _sign_or_use_earlier(
             " operator attention` for the reason"
         )
     return state.latest.der
+
+
+async def _finish_despite_cancellation(work: Awaitable[None]) -> None:
+    """Keep a signature whose client has gone. Otherwise each impatient client would add one to the HSM's queue."""
+    task = asyncio.ensure_future(work)
+    try:
+        await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.wait([task])  # it reads from the request's transaction
+        raise
 
 
 async def _acquire(lock: asyncio.Lock) -> bool:
