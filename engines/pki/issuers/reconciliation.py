@@ -22,7 +22,7 @@ from holdfast.core.plugin.walking import walk
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import Certificate, Issuer, Record
-from holdfast.engines.pki.revocation import crl_copies, freshness, ledger
+from holdfast.engines.pki.revocation import freshness, ledger
 from holdfast.proto.errors import FailedPrecondition
 
 UNKNOWN_CA = "no issuer of this mount signed it: import its CA's certificate and key, or revoke it at that CA"
@@ -87,18 +87,13 @@ async def explain_unpublished(view: StorageView, record: Certificate) -> str:
     """Return why the mount serves no CRL with a certificate that is in the ledger, or ""."""
     if not record.issuer_id:
         return UNKNOWN_CA
-    own = await records.find_cached(view, f"issuers/{record.issuer_id}", Issuer)
-    signer = hierarchy.find_crl_signer([own] if own else [], record.authority)
-    if not (signer or hierarchy.find_crl_signer((await records.load_issuers(view)).values(), record.authority)):
+    if not await ledger.find_crl_signer(view, record):
         return (
             "this mount has no issuer of its CA with a private key and the usage crl-signing: add one, or revoke the"
             " certificate where that CA's key is"
         )
     if (await records.load_settings(view)).crl.disabled:
         return "CRLs are disabled: write disable=false to config/crl"
-    status = await read_without_retries(view, crl_copies.find_status(view, record.issuer_id))
-    if status is not None and status.failure:
-        return "the CA's key in the HSM failed to sign the last CRL: it is published once the key signs again"
     return ""
 
 

@@ -75,11 +75,12 @@ def sign_pages(
     body, algorithm_id, _ = asn1.split(empty)
     *fields, extensions = asn1.split(body)
     body = asn1.join(asn1.SEQUENCE, *fields, asn1.join(asn1.SEQUENCE, *pages), extensions)
-    signature = _sign(body, key, algorithm)
+    signature = sign_body(body, algorithm, key)
     return asn1.join(asn1.SEQUENCE, body, algorithm_id, asn1.join(asn1.BIT_STRING, b"\x00", signature))
 
 
-def _sign(body: bytes, key: keys.PrivateKey, algorithm: str) -> bytes:
+def sign_body(body: bytes, algorithm: str, key: keys.PrivateKey) -> bytes:
+    """Return a signature as in a CRL."""
     digest, pss = signature_options(key, algorithm)
     if isinstance(key, rsa.RSAPrivateKey):
         assert digest is not None

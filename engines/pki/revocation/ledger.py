@@ -122,6 +122,13 @@ def assign(issuers: Mapping[str, Issuer], record: Certificate) -> Certificate:
     return record if record.revoked else msgspec.structs.replace(record, authority=UNASSIGNED)
 
 
+async def find_crl_signer(view: StorageView, record: Certificate) -> Issuer | None:
+    """Return an issuer that signs the CRL of a certificate's CA, or None."""
+    own = await records.find_cached(view, f"issuers/{record.issuer_id}", Issuer) if record.issuer_id else None
+    signer = hierarchy.find_crl_signer([own] if own else [], record.authority)
+    return signer or hierarchy.find_crl_signer((await records.load_issuers(view)).values(), record.authority)
+
+
 async def find_all(view: StorageView, serial: int) -> tuple[Certificate, ...]:
     """Return the certificates of any CA that have a serial number."""
     if serial not in SERIALS:

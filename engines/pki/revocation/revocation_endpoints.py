@@ -19,7 +19,7 @@ from holdfast.engines.pki import encoding, keys, records
 from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
 from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation
 from holdfast.engines.pki.records import Certificate, Issuer
-from holdfast.engines.pki.revocation import ledger
+from holdfast.engines.pki.revocation import crl_probe, ledger
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _REASON_CODES = {reason.name: code for code, reason in ledger.REASONS.items()}
@@ -74,13 +74,14 @@ async def revoke_with_key(ctx: HandlerContext, view: StorageView) -> Response:
 async def _revoke_and_respond(ctx: HandlerContext, view: StorageView, record: Certificate, reason: int) -> Response:
     if not record.revoked and record.expires < ctx.now.timestamp():
         return Response(warnings=("the certificate has already expired, so it was not added to the CRL",))
+    failure = await crl_probe.explain_failure(ctx, view, record)
     record = await record_revocation(view, record, ctx.now, reason)
     data = {
         "revocation_time": record.revoked,
         "revocation_time_rfc3339": rfc3339_of(record.revoked),
         "state": "revoked",
     }
-    obstacle = await reconciliation.explain_unpublished(view, record)
+    obstacle = await reconciliation.explain_unpublished(view, record) or failure
     return Response(data=data, warnings=_warnings(obstacle, requested=reason, recorded=record.reason))
 
 
@@ -89,11 +90,13 @@ async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     reason = await _read_reason(ctx, view)
     issuer_id, issuer = await records.resolve_issuer(view, ctx.fields["issuer"])
     await authorize_issuer(ctx, REVOKE_ISSUER, await records.load_index(view), issuer_id)
+    record = ledger.identify(await records.load_issuers(view), issuer.certificate)
+    failure = await crl_probe.explain_failure(ctx, view, record) if record else ""
     if not issuer.revoked:
         issuer = msgspec.structs.replace(issuer, revoked=int(ctx.now.timestamp()), revocation_reason=reason)
         records.save(view, f"issuers/{issuer_id}", issuer)
     by_id = await reconciliation.reconcile(view, ctx.now)
-    obstacle = await reconciliation.publish_issuer(view, by_id, issuer, ctx.now)
+    obstacle = await reconciliation.publish_issuer(view, by_id, issuer, ctx.now) or failure
     warnings = _warnings(obstacle, requested=reason, recorded=issuer.revocation_reason)
     return Response(data=(await issuer_endpoints.read(ctx, view)).data, warnings=warnings)
 

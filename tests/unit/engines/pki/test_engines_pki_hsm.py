@@ -15,11 +15,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.ocsp import OCSPCertStatus, OCSPResponseStatus
 from support.ca_histories.material import DAY_S, Party, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
-from support.clients.acme_client import BASE, AcmeClient
+from support.clients.acme_client import BASE, AcmeClient, AcmeProblem
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.managed_keys import ECDSA, KEYS, RSA, open_hsm, register, run_pkcs11_tool
-from support.node.pki import WEB, crl, crl_number, issued, parsed, run_periodic_work
+from support.node.pki import WEB, crl, crl_number, empty_pki, issued, parsed, run_periodic_work
 from support.samples.pki import request
 from support.servers.softhsm import SoftHsm, make_softhsm
 from support.servers.softhsm_keys import import_key
@@ -29,7 +29,8 @@ from holdfast.core.plugin.attention import Reason
 from holdfast.core.plugin.helpers.crypto import asn1
 from holdfast.engines.pki import PkiEngine, encoding
 from holdfast.engines.pki.acme import challenges
-from holdfast.engines.pki.revocation import crl_copies, crls
+from holdfast.engines.pki.managed.model import RETRY_DELAY
+from holdfast.engines.pki.revocation import crl_copies, crl_probe, crls
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -41,6 +42,11 @@ ROOT = {"common_name": "Root", "ttl": "87600h"}
 @pytest.fixture(scope="module")
 def softhsm(tmp_path_factory: pytest.TempPathFactory) -> SoftHsm:
     return make_softhsm(tmp_path_factory.mktemp("hsm"))
+
+
+@pytest.fixture(autouse=True)
+def patient_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(crl_probe, "WAIT_S", 100.0)  # the machine may be busy
 
 
 @dataclass
@@ -417,3 +423,118 @@ async def test_managed_certificate_is_renewed_by_an_issuer_in_the_hsm(softhsm):
         await run_periodic_work(site.node)
         renewed = await site.node.ask("read", "pki/managed/certificates/own/2")
         assert verify(renewed["certificate"], [pem(await site.root)], site.node.time) == VALID
+
+
+async def test_managed_certificate_is_renewed_after_an_outage(softhsm):
+    async with open_site(softhsm) as site:
+        node = site.node
+        await site.write("managed/certificates/own", subject="CN=m.example.com", key_type="ec", issuer="r", months=1)
+        await site.hsm.stop()
+        node.time += 28 * DAY_S
+        await run_periodic_work(node)
+        items = (await node.ask("read", "sys/attention"))["items"]
+        assert any("HSM" in item["last_error"] for item in items if "managed/certificates/own" in item["path"])
+        site.hsm.on_unsealed()
+        node.time += RETRY_DELAY.total_seconds()
+        await run_periodic_work(node)
+        renewed = await node.ask("read", "pki/managed/certificates/own/2")
+        assert verify(renewed["certificate"], [pem(await site.root)], node.time) == VALID
+
+
+async def test_clients_that_give_up_on_a_crl_cause_one_signature(softhsm):
+    async with open_site(softhsm) as site:
+        await settle(site.node)
+        serial = await site.revoke()
+        site.is_responding.clear()
+        site.calls = 0
+        first = asyncio.create_task(crl(site.node))
+        await site.wait_for_calls(1)
+        first.cancel()
+        for _ in range(10):
+            impatient = asyncio.create_task(crl(site.node))
+            await asyncio.sleep(0.01)
+            impatient.cancel()
+        site.is_responding.set()
+        await asyncio.wait([first])
+        assert first.cancelled()
+        assert await site.list_crl() == [serial]
+        assert site.calls == 1
+
+
+@pytest.mark.parametrize("cause", ["outage", "hang", "grant"])
+@pytest.mark.parametrize("target", ["leaf", "issuer"])
+async def test_first_revocation_warns_that_the_crl_lacks_it(softhsm, monkeypatch, cause, target):
+    async with open_site(softhsm) as site:
+        node = site.node
+        csr = (await site.write("intermediate/generate/internal", common_name="Issuing", key_type="ec"))["csr"]
+        signed = (await site.write("root/sign-intermediate", csr=csr, ttl="24h"))["certificate"]
+        [issuer] = (await site.write("intermediate/set-signed", certificate=signed))["imported_issuers"]
+        leaf = await issued(node)
+        healthy = await node.respond("update", "pki/revoke", {"certificate": pem(await issued(node))})
+        assert not healthy.warnings
+        node.time += crl_probe.REUSE_S
+        if cause == "outage":
+            await site.hsm.stop()
+        elif cause == "hang":
+            monkeypatch.setattr(crl_probe, "WAIT_S", 0.01)
+            site.is_responding.clear()
+        else:
+            await node.ask("update", "sys/mounts/pki/tune", {"allowed_managed_keys": []})
+
+        path, data = ("revoke", {"certificate": pem(leaf)}) if target == "leaf" else (f"issuer/{issuer}/revoke", {})
+        [warning] = (await node.respond("update", f"pki/{path}", data)).warnings
+        assert "HSM" in warning
+
+        site.hsm.on_unsealed()
+        site.is_responding.set()
+        await node.ask("update", "sys/mounts/pki/tune", {"allowed_managed_keys": ["ec"]})
+        assert len(await site.list_crl()) == 2
+
+
+async def test_burst_of_revocations_tests_the_key_once(softhsm):
+    async with open_site(softhsm) as site:
+        leaves = [await issued(site.node) for _ in range(8)]
+        site.calls = 0
+        await asyncio.gather(*(site.write("revoke", certificate=pem(leaf)) for leaf in leaves))
+        assert site.calls == 1
+
+
+async def test_acme_order_is_finalized_again_after_an_outage(softhsm, monkeypatch):
+    async def accept(_challenge: object) -> None:
+        pass
+
+    monkeypatch.setattr(challenges, "check", accept)
+    async with open_site(softhsm) as site:
+        await site.write("config/cluster", path=BASE)
+        await site.write("config/acme", enabled=True)
+        client = await AcmeClient(site.node, "roles/r/acme").register()
+        order = await client.order("a.example.com")
+        await client.respond(order)
+        await site.hsm.stop()
+        with pytest.raises(AcmeProblem) as raised:
+            await client.finalize(order, "a.example.com")
+        assert (raised.value.kind, raised.value.problem["status"]) == ("serverInternal", 503)
+        assert {"Retry-After", "Replay-Nonce"} <= raised.value.headers.keys()
+        site.hsm.on_unsealed()
+        assert (await client.finalize(order, "a.example.com"))["status"] == "valid"
+
+
+async def test_issuer_that_is_deleted_and_imported_again_keeps_its_revocations(softhsm):
+    async with open_site(softhsm) as site:
+        root = await site.root
+        serial = await site.revoke()
+        await settle(site.node)
+        await site.node.ask("delete", "pki/root")
+        await site.write("issuers/import/cert", pem_bundle=pem(root))
+        await site.write("keys/generate/kms", managed_key_name="ec")
+        [issuer] = (await site.node.ask("list", "pki/issuers"))["keys"]
+        await settle(site.node)
+        await site.hsm.stop()
+        assert [entry.serial_number for entry in await crl(site.node, f"issuer/{issuer}/crl/der")] == [serial]
+
+
+@pytest.mark.parametrize("empty", ["", None, False, 0, [], {}, " ", "0", "false", [""]], ids=repr)
+async def test_empty_managed_key_is_ignored(empty):
+    node = await empty_pki()
+    for name in ("managed_key_name", "managed_key_id"):
+        await node.ask("update", "pki/keys/generate/internal", {"key_type": "ec", name: empty})

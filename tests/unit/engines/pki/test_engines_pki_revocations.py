@@ -368,3 +368,13 @@ async def test_no_crl_is_signed_without_a_record_of_a_shard(lost):
         view.delete(lost.format(*shards))
     with pytest.raises(HoldfastError, match="missing"):
         await crl(node)
+
+
+async def test_damaged_key_does_not_prevent_a_revocation():
+    node = await pki()
+    leaf = await issued(node)
+    [key_id] = (await node.ask("list", "pki/keys"))["keys"]
+    async with edit_mount(node, "pki/") as view:
+        view.put(f"keys/{key_id}", b"damaged")
+    data = {"certificate": leaf.public_bytes(Encoding.PEM).decode()}
+    assert (await node.ask("update", "pki/revoke", data))["state"] == "revoked"
