@@ -59,8 +59,8 @@ class _ManagedCrl:
             self.latest = copy
 
 
-class _ManagedCrls(defaultdict[bool, _ManagedCrl]):
-    """An issuer's complete (False) and delta (True) CRL, which the node's record cache holds."""
+class _ManagedCrls(defaultdict[tuple[str, bool], _ManagedCrl]):
+    """A key's CRLs, by issuer ID and `is_delta`. They are cached with the key's record, which rarely changes."""
 
     bytes_max = records.CACHED_BYTES_MAX
 
@@ -99,7 +99,8 @@ async def _build(
     key = await load_key(view, issuer)
     signer = signer_of(ctx, view, key)
     if key.managed:
-        return await _sign_or_use_earlier(view, issuer_id, build, last_pages, signer, ctx.now.timestamp())
+        state = (await view.parsed(f"keys/{issuer.key_id}", _ManagedCrls))[issuer_id, delta]
+        return await _sign_or_use_earlier(view, issuer_id, state, build, last_pages, signer, ctx.now.timestamp())
     async with build.lock:
         if not build.der:
             build.der = await draft.sign(view, last_pages, signer)
@@ -107,11 +108,16 @@ async def _build(
 
 
 async def _sign_or_use_earlier(
-    view: StorageView, issuer_id: str, build: _Build, last_pages: LastPages, signer: Signer, now_s: float
+    view: StorageView,
+    issuer_id: str,
+    state: _ManagedCrl,
+    build: _Build,
+    last_pages: LastPages,
+    signer: Signer,
+    now_s: float,
 ) -> bytes:
     """Return the current CRL of a managed key or, while the key cannot sign, the latest that has not expired."""
     draft = build.draft
-    state = (await view.parsed(f"issuers/{issuer_id}", _ManagedCrls))[draft.is_delta]
 
     async def sign_and_release() -> None:
         try:

@@ -323,6 +323,7 @@ async def test_node_never_serves_a_lower_crl_number(softhsm, monkeypatch, has_co
         served = await crl(site.node)
         await site.hsm.stop()
         await site.write("revoke", certificate=pem(leaf))
+        await site.node.ask("patch", "pki/issuer/default", {"issuer_name": "renamed"})
         assert crl_number(await crl(site.node)) == crl_number(served)
 
 
