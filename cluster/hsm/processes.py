@@ -228,7 +228,7 @@ class Hsm:
             case "key" if order.operation == "open_managed":
                 raise FailedPrecondition(
                     "the HSM has no private key with this label and ID: correct key_label and key_id (hexadecimal"
-                    " needs the prefix 0x), or set allow_generate_key"
+                    " needs the prefix 0x), or set allow_generate_key and key_label"
                 )
             case "key" if order.operation == "sign_managed":
                 raise FailedPrecondition(

@@ -16,6 +16,8 @@ from holdfast.core.managed_keys.grants import OPERATOR_RULE, PATH, Grants
 from holdfast.core.managed_keys.parameters import FIELDS, check_public_key, merge, select_new_type, select_object
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.table import Mount, mount_table
+from holdfast.core.mounts.undeclared_parameters import requests_nothing
+from holdfast.core.mounts.vault_parameters import Rejected
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.managed_keys import FOLDER, NAME_PATTERN, Registration, decode_registration
 from holdfast.core.plugin.names import all_names
@@ -29,6 +31,7 @@ KEYS_MAX = 256
 
 _NAME = {"name": "Name of the managed key."}
 _DIGEST_BYTES = 32
+_NO_KEY = Rejected("managed_key_name", "")
 
 
 class ManagedKeysEngine:
@@ -68,6 +71,8 @@ class ManagedKeysEngine:
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = await self._authorize(ctx, view)
         (await view.feature_level()).require(FeatureLevel.V0_9, "a managed key")
+        if requests_nothing(_NO_KEY, name):
+            raise InvalidArgument("managed_key_name reads false and zero as no key: choose another name", field="name")
         stored = decode_registration(await view.get(name))
         if stored is None and await view.is_full("", KEYS_MAX):
             raise FailedPrecondition(f"the limit of {KEYS_MAX} managed keys is reached: delete one first")

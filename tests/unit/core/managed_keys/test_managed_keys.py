@@ -216,6 +216,12 @@ async def test_invalid_parameters_generate_nothing(softhsm: SoftHsm, parameters:
     assert not list_private_keys(softhsm, "invalid")
 
 
+@pytest.mark.parametrize("name", ["0", "00", "0s", "false"])
+async def test_name_that_means_no_key_is_rejected(name: str) -> None:
+    with pytest.raises(InvalidArgument, match="choose another name"):
+        await register(await CoreNode().bootstrap(), name)
+
+
 async def test_library_and_pin_of_request_are_not_used(softhsm: SoftHsm, tmp_path: Path) -> None:
     library = str(tmp_path / "missing.so")
     async with start(softhsm) as node:
@@ -306,6 +312,23 @@ async def test_update_without_sudo_neither_registers_nor_grants(softhsm: SoftHsm
             await node.ask("update", f"{KEYS}/k", {"any_mount": True}, token=token)
         await node.allow("k", token=token)
         await node.assert_not_granted("ca", "k")
+
+
+@pytest.mark.parametrize("vault_mode", [False, True])
+async def test_rule_in_manual_suffices_for_operator(softhsm: SoftHsm, vault_mode: bool) -> None:
+    page = Path(__file__).parents[4] / "docs/operations/hsm.md"
+    [rule] = re.findall(r"```hcl\n(.*?)```", page.read_text(), re.DOTALL)
+    async with start(softhsm) as node:
+        await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
+        tuning = 'path "sys/mounts/ca/tune" { capabilities = ["update"] }'
+        await node.ask("update", "sys/policies/acl/p", {"policy": rule + tuning})
+        token = await node.token_by("auth/token/create", {"policies": ["p"]})
+        await node.ask("update", f"{KEYS}/k", {"key_label": "k", "allow_generate_key": True, **ECDSA}, token=token)
+        await node.allow("k", token=token)
+        await node.sign("ca", "k")
+        await node.allow(token=token)
+        for operation, path in (("list", ""), ("read", "/k"), ("update", "/k/test/sign"), ("delete", "/k")):
+            await node.ask(operation, KEYS + path, token=token)
 
 
 async def test_owner_keeps_or_removes_grant_but_cannot_restore_it(softhsm: SoftHsm) -> None:
