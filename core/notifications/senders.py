@@ -6,6 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from contextlib import suppress
+from weakref import WeakValueDictionary
 
 import structlog
 from msgspec.structs import replace
@@ -64,7 +65,7 @@ class Senders:
         self._running: dict[str, asyncio.Event] = {}
         """By subscription ID. The event ends the pause after a failure."""
         self._changed: set[str] = set()
-        self._turns = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        self._turns = WeakValueDictionary[str, asyncio.Lock]()
         """By namespace."""
         self._rejections = defaultdict[str, Rejections](Rejections)
 
@@ -189,7 +190,7 @@ class Senders:
 
     async def _send(self, known: Subscription, waiting: Waiting) -> Result:
         services = self._services
-        turn = self._turns[known.namespace_uuid]
+        turn = self._turns.setdefault(known.namespace_uuid, asyncio.Lock())
         await turn.acquire()
         asyncio.get_running_loop().call_later(_START_INTERVAL_S, turn.release)
         subscription, destinations = await self._read_current(known)

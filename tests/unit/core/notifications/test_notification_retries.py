@@ -24,7 +24,7 @@ from support.virtual.notified_sites import (
 )
 from support.virtual.simulated_sites import Site
 
-from holdfast.core.notifications import retries, transport
+from holdfast.core.notifications import retries, senders, transport
 from holdfast.core.notifications.retries import Rejections, Result
 from holdfast.core.notifications.transport import read_response
 from holdfast.proto.errors import FailedPrecondition
@@ -251,6 +251,23 @@ async def test_deletion_ends_the_wait_for_retry_after(inbox: Inbox, site: Site) 
     await ask(site, "delete", APP)
     await asyncio.sleep(3)
     assert count_senders() == 0
+
+
+@notified()
+async def test_attempts_are_paced_for_each_namespace(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/namespaces/team")
+    await site.write("team/sys/mounts/secret", type="kv", options={"version": "2"})
+    for number in range(5):
+        await subscribe(site, f"busy-{number}", paths=["secret/*"])
+    await subscribe(site, "quiet", namespace="team/")
+    with mock.patch.object(senders, "_START_INTERVAL_S", 1):
+        await put(site, "a")
+        await put(site, "a", mount="team/secret")
+        await asyncio.sleep(6)
+    busy = [attempt.time_s for attempt in inbox.attempts if b"busy" in attempt.body]
+    (quiet,) = (attempt.time_s for attempt in inbox.attempts if b"quiet" in attempt.body)
+    assert [round(later - first) for first, later in pairwise(busy)] == [1] * 4
+    assert quiet < busy[1]
 
 
 @notified()
