@@ -25,8 +25,8 @@ CREATE_HSM_KEY = f"""
         with pkcs11.lib("{MODULE}").get_token(token_label="node").open(rw=True, user_pin="1234") as session:
             session.generate_key(pkcs11.KeyType.AES, 256, label="seal", store=True)'
     echo 1234 | sudo install -o holdfast -m 600 /dev/stdin /etc/holdfast/hsm.pin
-    echo 'seal: {{providers: {{hsm: {{type: pkcs11, module: {MODULE}, pin_file: /etc/holdfast/hsm.pin}}}}}}' |
-        sudo tee -a /etc/holdfast/node.yaml
+    provider='{{type: pkcs11, module: {MODULE}, pin_file: /etc/holdfast/hsm.pin}}'
+    echo "seal: {{on_quorum_return: auto, providers: {{hsm: $provider}}}}" | sudo tee -a /etc/holdfast/node.yaml
 """
 
 
@@ -35,6 +35,7 @@ def test_softhsm_unseals_the_node_with_the_systems_openssl(host: DebianHost) -> 
     host.run(f"{INSTALL} softhsm2; {CREATE_HSM_KEY}")
     host.interact(f"{START}; {INITIALIZE}")
     host.run("holdfast operator seal-provider add -type=pkcs11 -name=hsm token=node key=seal")
+    check_eventually(host, "holdfast operator seal-provider list | grep -ow healthy", "healthy")
     host.run("sudo systemctl restart holdfast")
     check_serves(host, __version__)
 
