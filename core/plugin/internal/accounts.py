@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import msgspec
 
 UNDATED = datetime.fromtimestamp(0, UTC)
-"""The creation time of an account that was imported, or created below feature level 8."""
+"""The creation time of an account that has none stored, like those from below feature level 8."""
 
 CreationTime = datetime | msgspec.UnsetType
 """The type of a record's field `account_created`, which is stored from feature level 8."""
+
+_FIELD = "account_created"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,3 +27,20 @@ class Account:
     """Whether a login works without it, because it only assigns policies to a provider's user."""
     alias: str = ""
     """The alias that its logins get, if that is one of its settings."""
+
+
+def keep_creation_time(copied: bytes, present: bytes, is_kept: Callable[[datetime], bool]) -> bytes:
+    """Return the record that replaces another: `copied`, with the present account's creation time if that is kept.
+
+    A record of anything but an account is returned unchanged.
+    """
+    if _FIELD.encode() not in present:
+        return copied
+    try:
+        fields, present_fields = (msgspec.msgpack.decode(one, type=dict[str, object]) for one in (copied, present))
+    except msgspec.DecodeError:
+        return copied
+    if not isinstance(created := present_fields.get(_FIELD), datetime) or not is_kept(created):
+        return copied
+    fields[_FIELD] = created
+    return present if fields == present_fields else msgspec.msgpack.encode(fields)

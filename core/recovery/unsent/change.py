@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from holdfast.core.plugin.internal.accounts import keep_creation_time
 from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.recovery.markers import Marker
 from holdfast.core.recovery.merge.planning import Page
@@ -114,7 +115,8 @@ async def plan_records(
     """Plan to re-apply unreplicated records unchanged, in the order in which they were written.
 
     Replacing any record is a possible conflict. Revisions prove nothing: a promotion re-encrypts every record, and a
-    rebuilt or unrelated primary counts them again.
+    rebuilt or unrelated primary counts them again. A user or role that the primary has created since the promotion
+    keeps its creation time, which is no difference, and by which subscriptions know their owners.
     prefix: omitted from the records' displayed names.
     is_new: returns whether the primary never received the record at a storage path. Adding any other is a conflict.
     """
@@ -122,6 +124,8 @@ async def plan_records(
     records: dict[str, Action] = {}
     for path in sorted(paths, key=retained.position_of):
         value, present = retained.value(path), await txn.get(path)
+        if value is not None and present is not None:
+            value = keep_creation_time(value, present, retained.since_promotion)
         if value != present:
             plan.writes[path] = value
             records[path.removeprefix(prefix)] = "delete" if value is None else "write"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -10,10 +11,14 @@ import pytest
 from support.node.core_node import CoreNode
 from support.node.failover import Failover
 
+from holdfast.auth.azure import AzureMethod
 from holdfast.common import json_codec
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.pipeline.caller_reads import CallerReads
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 from holdfast.server.plugins import ENGINES
+from holdfast.storage.transaction import Transaction
 
 Row = dict[str, Any]
 
@@ -361,3 +366,39 @@ async def test_settings_that_changed_besides_the_members_stay_listed(order: str)
         await write(london, group, **data)
     await sites.unsent.apply(group, force=True, detailed=True)
     assert (await sites.paris.ask("read", group))["policies"] == ["reader"]
+
+
+async def test_role_that_both_clusters_created_alike_is_no_change() -> None:
+    sites = await Failover.start()
+    role = KINDS[3]
+    await write(sites.london, role.mount, type="azure")
+    await sites.promote()
+    for node in (sites.london, sites.paris):
+        for name in ("same", "other"):
+            await write(node, role.folder + name, **role.created)
+    await write(sites.london, f"{role.folder}other", **role.changed)
+    (row,) = await list_rows(sites)
+    assert (row["path"], row["status"]) == (f"{role.folder}other", "conflict")
+    await force(sites, row)
+    assert await list_rows(sites) == []
+    await write(sites.paris, f"{role.folder}other", token_policies=["first"])
+    await write(sites.paris, f"{role.folder}other", **role.changed)
+    assert await list_rows(sites) == []
+
+
+async def test_forced_update_keeps_the_creation_time_of_a_role_that_the_primary_recreated() -> None:
+    """The earlier time would revive the subscriptions of the deleted role."""
+    role = KINDS[3]
+    sites = await diverge(role)
+    await write(sites.paris, f"{role.folder}revoked", **role.created)
+    (row,) = [row for row in await list_rows(sites) if row["path"] == f"{role.folder}revoked"]
+    before = await load_creation_time(sites.paris, "revoked")
+    await force(sites, row)
+    assert (await find(sites.paris, row["path"]))["token_policies"] == ["later"]
+    assert await load_creation_time(sites.paris, "revoked") == before
+
+
+async def load_creation_time(node: CoreNode, name: str) -> datetime | None:
+    txn = Transaction(node.consensus, node.barrier)
+    view = txn.view((await mount_table(txn, ROOT)).mounts["auth/azure/"].records(ROOT))
+    return (await AzureMethod().account_of_login({"role": name}, view)).created
