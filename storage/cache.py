@@ -15,6 +15,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from holdfast.storage.folder_cache import FolderCache
+from holdfast.storage.keys import ancestors_of
 
 BUDGET_BYTES = 128 * 2**20
 """The default memory budget. Sizes are estimated from the records that a value was computed from."""
@@ -127,6 +128,7 @@ class RecordCache:
         self._sealed_bytes = 0
         self._candidates: set[int] = set()
         self._watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
+        self._folder_watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
         self._sealed: OrderedDict[bytes, bytes] = OrderedDict()
         self.folders = FolderCache()
         self.applies = 0
@@ -141,6 +143,10 @@ class RecordCache:
             watch = self._watches.pop(key, None)
             if watch is not None:
                 watch.changed = True
+        if self._folder_watches:
+            for folder in {folder for key in changed for folder in ancestors_of(key)}:
+                if (watch := self._folder_watches.pop(folder, None)) is not None:
+                    watch.changed = True
 
     async def sealed(
         self,
@@ -177,6 +183,10 @@ class RecordCache:
         if watch is None:
             watch = self._watches[key] = Watch(key)
         return watch
+
+    def watch_folder(self, key: bytes) -> Watch:
+        """Like `watch`, for every record below a key. The result cannot become a precondition."""
+        return self._folder_watches.setdefault(key, Watch(key))
 
     def find(self, name: Hashable) -> CachedValue | None:
         """Return the value cached under a name if it is still valid, otherwise None."""
@@ -264,9 +274,10 @@ class RecordCache:
     def clear(self) -> None:
         """Invalidate all values, including those in use or being computed."""
         self.applies += 1
-        for watch in self._watches.values():
-            watch.changed = True
-        self._watches.clear()
+        for watches in (self._watches, self._folder_watches):
+            for watch in watches.values():
+                watch.changed = True
+            watches.clear()
         self.folders.clear()
         self._values.clear()
         self._candidates.clear()

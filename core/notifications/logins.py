@@ -39,6 +39,11 @@ from holdfast.storage.transaction import Transaction
 
 UNCONFIRMED = "permission denied: the token's user, role or alias was deleted or has changed: log in again"
 
+_NEWER_ACCOUNT = (
+    "permission denied: the token is older than its user or role, which may be another with the same name: log in"
+    " again. If that does not help, a clock was ahead when the user or role was created: create it again"
+)
+
 _NO_ACCOUNT = Account(created=None, is_optional=True)
 
 
@@ -133,8 +138,9 @@ class OwnerLogins:
         if await txn.feature_level() < FeatureLevel.V0_9:
             return login
         account = await self._load_account(txn, caller.scope, mount, login)
-        if account.created is not None and account.created > entry.created:
-            raise PermissionDenied(UNCONFIRMED)
+        is_imported = IMPORTED in facts  # its role was then created by the import
+        if account.created is not None and account.created > entry.created and not is_imported:
+            raise PermissionDenied(_NEWER_ACCOUNT)
         alias = await _find_alias(txn, caller.scope, caller.entity_id, mount) if login.is_direct else None
         return replace(
             login, account_created=account.created or UNSET, alias_assigned=alias.assigned if alias else UNSET

@@ -12,7 +12,7 @@ from holdfast.core.notifications.messages import AttentionItem, Message
 from holdfast.core.notifications.owner_access import ATTENTION_ROUTE, DENIALS, OwnerAccess, OwnerAdmission
 from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.records import Subscription
-from holdfast.core.notifications.watched_reads import WatchedReads
+from holdfast.core.notifications.watched_reads import WatchedReads, WatchedTransaction
 from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
 from holdfast.core.policy.patterns import overlaps
 from holdfast.core.watch.events import Event
@@ -167,7 +167,7 @@ class OwnerRights:
             return kept
         for _ in range(_ATTEMPTS_MAX):
             reads = WatchedReads(committer.consensus, committer.cache)
-            txn = Transaction(reads, committer.gate(), committer.cache)
+            txn = WatchedTransaction(reads, committer.gate(), committer.cache)
             try:
                 access = await committer.checked(txn, self._admission.derive(txn, subscription))
             except TornRead:
@@ -175,8 +175,7 @@ class OwnerRights:
             if (watches := reads.list_watches(txn)) is not None:
                 size_bytes = _ACCESS_BYTES + _PATTERN_BYTES * len(access.reaching_patterns)
                 kept = CachedValue(_Derived(subscription.login, access), watches, size_bytes)
-                if not txn.listed:  # a plugin's `login_now` may list
-                    committer.cache.keep(name, kept)
+                committer.cache.keep(name, kept)
                 return kept
         raise Conflict("the owner's access kept changing while it was being read: retry the request")
 

@@ -1,4 +1,4 @@
-"""Watches every record that a computation reads. Unlike in `Transaction.cached`, it may probe, as auth methods do."""
+"""Watches all that a computation reads. Unlike in `Transaction.cached`, it may probe and list, as auth methods do."""
 
 from __future__ import annotations
 
@@ -9,8 +9,15 @@ from holdfast.storage.cache import RecordCache, Watch
 from holdfast.storage.transaction import Reader, Transaction
 
 
+class WatchedTransaction(Transaction):
+    """A transaction whose listings all reach its reader."""
+
+    async def sorted_names(self, path: str) -> None:  # noqa: ARG002
+        return None
+
+
 class WatchedReads:
-    """A `Reader` for one transaction."""
+    """A `Reader` for one `WatchedTransaction`."""
 
     def __init__(self, reader: Reader, cache: RecordCache) -> None:
         self._reader = reader
@@ -26,10 +33,10 @@ class WatchedReads:
         return await self._reader.values(keys)
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
-        """A listing cannot be watched: see `Transaction.listed`."""
+        self._watches.append(self._cache.watch_folder(prefix))
         return await self._reader.children(prefix, after, limit)
 
-    def list_watches(self, txn: Transaction) -> Sequence[Watch] | None:
+    def list_watches(self, txn: WatchedTransaction) -> Sequence[Watch] | None:
         """Return the watches of all that the transaction has read, or None if something has changed since."""
         if (cached_keys := txn.relied_on) is None or any(watch.changed for watch in self._watches):
             return None

@@ -5,6 +5,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from support.inputs.client_certificates import Authority
 from support.manual.logins import ADMINISTRATOR, TEAM
 from support.manual.pages import find_permissions
 from support.node.subscriptions import SUBSCRIBE, grant
@@ -23,12 +24,14 @@ from support.virtual.notified_sites import (
     run_notified,
     subscribe,
 )
-from support.virtual.owner_logins import CREDENTIAL, METHODS, Holder, replace_providers
+from support.virtual.owner_logins import CREDENTIAL, METHODS, Holder, Method, replace_providers
 from support.virtual.simulated_sites import PERFORMANCE, Site
 
 from holdfast.auth.approle import ApproleMethod
+from holdfast.auth.cert import CertMethod
 from holdfast.core.notifications.coverage import SEES_NO_SECRET
 from holdfast.core.notifications.logins import Loss
+from holdfast.core.notifications.owner_access import OwnerAdmission
 from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN
 from holdfast.core.notifications.records import subscription_path
 from holdfast.core.plugin.helpers.imported import IMPORTED
@@ -292,3 +295,50 @@ async def test_role_that_was_recreated_while_a_secondary_was_cut_off_revives_not
     primary.cluster.network.cut.clear()
     assert await inbox.take(60) == []
     assert (await ask(owner, "read", APP))["warnings"] == [Loss.ACCOUNT.text]
+
+
+@notified()
+async def test_imported_login_may_be_older_than_its_imported_role(inbox: Inbox, site: Site) -> None:
+    """An import writes most roles as a client does, and keeps the tokens' times."""
+    with mock.patch.object(TokenParams, "login", partialmethod(TokenParams.login, renewal_data={IMPORTED: "true"})):
+        owner = await log_in_approle(site)
+    await ask(site, "delete", "auth/approle/role/ada")
+    await site.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"])
+    assert await list_warnings(owner) == [ENDS_WITH_TOKEN]
+    assert await is_sent(inbox, site)
+    await ask(site, "delete", "auth/approle/role/ada")
+    await site.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"])
+    assert not await is_sent(inbox, site)
+
+
+@pytest.mark.parametrize("method", METHODS, ids=lambda method: method.name)
+def test_no_methods_login_is_confirmed_again_for_a_write(method: Method) -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        holder = Holder(site, method)
+        await holder.enable()
+        await holder.write_account("owner")
+        await site.write("sys/policies/acl/owner", policy=POLICY)
+        await subscribe(Site(site.cluster, (await holder.log_in())["client_token"], {}))
+        assert await is_sent(inbox, site)
+        with mock.patch.object(OwnerAdmission, "derive", autospec=True, side_effect=OwnerAdmission.derive) as derive:
+            assert await is_sent(inbox, site)
+        assert derive.call_count == 0
+
+    with replace_providers():
+        run_notified(test, method=method.engine)
+
+
+def test_first_crl_with_the_owners_certificate_stops_the_next_message() -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        authority = Authority(now=site.cluster.running_node().base.runtime.now())
+        issued = authority.issue()
+        await site.write("sys/auth/cert", type="cert")
+        await site.write("auth/cert/certs/ada", certificate=authority.held.pem, token_policies="owner")
+        await subscribe(await log_in(site, "cert/login", {}, certificates=issued.chain))
+        assert await is_sent(inbox, site)
+        await site.write("auth/cert/crls/main", crl=authority.revoke(issued))
+        assert not await is_sent(inbox, site)
+        await ask(site, "delete", "auth/cert/crls/main")
+        assert await is_sent(inbox, site)
+
+    run_notified(test, method=CertMethod)
