@@ -17,7 +17,13 @@ from msgspec.structs import replace
 from holdfast.common.globs import matches_glob
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import NamespacePath, stored_namespaces
-from holdfast.core.notifications.event_paths import EVENT_PATHS, LocatedMount, list_examples, matches_pattern
+from holdfast.core.notifications.event_paths import (
+    EVENT_PATHS,
+    LocatedMount,
+    has_made_up_name,
+    list_examples,
+    matches_pattern,
+)
 from holdfast.core.notifications.filters import may_select_below, selects_attention, selects_type
 from holdfast.core.notifications.messages import ITEM_TYPES
 from holdfast.core.notifications.owner_access import ATTENTION_ROUTE, OwnerAccess
@@ -199,7 +205,8 @@ class Coverage:
             granting = [one for one in self.access.granting_patterns if overlaps(one, located.full_path)]
             for pattern in (*granting, "*"):
                 for event in await self._list_examples(located, event_type, glob, pattern):
-                    if (denial := await self._find_denial(event)) is None:
+                    denial = await self._find_denial(event)
+                    if denial is None or await self._may_pass_list_filter(denial):
                         return _Finding(is_visible=True)
                     hidden = hidden or denial
         return _Finding(hidden=hidden)
@@ -209,6 +216,16 @@ class Coverage:
             if event.type not in self.access.event_types or not await guard.allows(event):
                 return _Hidden(event, guard)
         return None
+
+    async def _may_pass_list_filter(self, hidden: _Hidden) -> bool:
+        """Return whether a rule grants an example, and its list filter may show another name than the made-up one."""
+        event = hidden.event
+        if self.access.deciding_acls is not None or not has_made_up_name(event):
+            return False
+        decision = await self._decide(hidden)
+        if event.type not in self.access.event_types or not decision.allowed or (rule := decision.deciding) is None:
+            return False
+        return bool(rule.list_filters) and any(matches_glob(event.type, one) for one in rule.event_types)
 
     async def _decide(self, hidden: _Hidden) -> Decision:
         event, guard = hidden

@@ -40,7 +40,10 @@ EVENT_PATHS: Mapping[str, EventPaths] = {
     "pki/renew": EventPaths("pki", "", ["managed/certificates/"]),
 }
 
-_KV_ROUTES = tuple({route for paths in EVENT_PATHS.values() if paths.version == "2" for route in paths.routes})
+_KV_ROUTES = tuple(
+    {route for paths in EVENT_PATHS.values() if paths.version == "2" for route in paths.routes if route.endswith("/")}
+)
+"""Those that a secret's name follows."""
 
 _PLACEHOLDER = "~"
 _DEEP_PLACEHOLDER = "~/~/~"
@@ -89,6 +92,11 @@ def list_examples(located: LocatedMount, event_type: str, glob: str, pattern: st
             data_path="",
             details={},
         )
+
+
+def has_made_up_name(example: Event) -> bool:
+    """Return whether an example stands for many names."""
+    return _PLACEHOLDER in example.path
 
 
 def matches_pattern(path: str, pattern: str) -> bool:

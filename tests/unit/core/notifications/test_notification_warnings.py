@@ -142,3 +142,30 @@ def test_generated_filter_gets_a_warning_exactly_if_no_write_is_sent(cases: int)
                 subscriptions.clear()
 
     run_notified(test)
+
+
+@pytest.mark.parametrize("name", ["config", "config/app", "configs/app"])
+def test_secret_may_be_named_like_the_mounts_configuration(name: str) -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        owner = await create_user(site, "owner", BASE + grant("secret/*"))
+        assert await list_warnings(owner, paths=[f"secret/{name}"], types=["kv-v2/data-*"]) == []
+        await put(site, name)
+        assert await inbox.take() == [f"app kv-v2/data-write secret/data/{name}"]
+        await site.write("sys/policies/acl/owner", policy=BASE + grant("secret/*") + READER)
+        assert await inbox.take() == ["app gap access"]
+
+    run_notified(test)
+
+
+@notified()
+async def test_list_filter_that_hides_only_some_names_causes_no_warning(inbox: Inbox, site: Site) -> None:
+    readable = r'list_scan_response_keys_filter_path = "{{ .path | replace \"/metadata/\" \"/data/\" }}{{ .key }}"'
+    policy = BASE + grant("secret/metadata/*", more=readable) + 'path "secret/data/db" { capabilities = ["read"] }'
+    owner = await create_user(site, "owner", policy)
+    (warning,) = await list_warnings(owner, paths=["secret/hidden"], types=["kv-v2/metadata-delete"])
+    assert "list filter" in warning
+    assert await list_warnings(owner, paths=["secret/*"], types=["kv-v2/metadata-delete"]) == []
+    await put(site, "db", "hidden")
+    for name in ("db", "hidden"):
+        await ask(site, "delete", f"secret/metadata/{name}")
+    assert await inbox.take() == ["app kv-v2/metadata-delete secret/metadata/db"]
