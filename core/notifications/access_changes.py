@@ -61,7 +61,7 @@ class AccessChanges:
         seen = self._seen.get(subscription.id)
         if seen is not None and seen.access is access:
             return
-        if seen is not None and _is_comparable(seen.subscription, subscription):
+        if seen is not None and seen.subscription.types == subscription.types:  # other types are the user's own change
             if seen.access.loss is not access.loss:
                 self._on_change([subscription.id])
             elif await self._services.rights.differ(subscription, seen.access, access):
@@ -69,8 +69,3 @@ class AccessChanges:
                 self._on_change([subscription.id])
         self._seen[subscription.id] = _Seen(subscription, access)
         await asyncio.sleep(0)  # deriving it took a while
-
-
-def _is_comparable(earlier: Subscription, later: Subscription) -> bool:
-    """A new owner or other types are the user's own change."""
-    return (earlier.owner, earlier.types) == (later.owner, later.types)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
@@ -23,7 +24,7 @@ from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
 from holdfast.core.plugin.forms import contained
 from holdfast.core.policy.acl import Acl, MergedRules
 from holdfast.core.policy.guard import NeedsAuthorization
-from holdfast.core.policy.patterns import intersect
+from holdfast.core.policy.patterns import intersect, overlaps
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.subscription_authorization import EventGuard
@@ -37,6 +38,9 @@ from holdfast.storage.transaction import Transaction
 ATTENTION_ROUTE = "sys/attention"
 
 DENIALS = (PermissionDenied, NeedsAuthorization, NamespaceLocked, NotFound)
+
+_DESCENDANTS_MAX = 200
+"""How many descendant namespaces' network rules are compared for a gap. All are enforced."""
 
 
 class EventRule(NamedTuple):
@@ -157,14 +161,15 @@ class OwnerAdmission:
             or any(acl.has_list_filters for acl in acls)
             or not isinstance(self.requests.admission.policy, StoredPolicies)
         )
+        granting = sorted(rule.pattern for rule in policies[0].rules if rule.granted_types)
         return OwnerAccess(
             event_types=frozenset(admitted.keys() - {ATTENTION_ROUTE}),
             has_attention=ATTENTION_ROUTE in admitted,
             guards=[self._to_guard(read) for read in reads],
             rules=frozenset(rule for one in policies for rule in one.rules),
-            granting_patterns=sorted(rule.pattern for rule in policies[0].rules if rule.granted_types),
+            granting_patterns=granting,
             reaching_patterns=policies[0].reaching_patterns,
-            network_rules=frozenset() if has_break_glass else await _list_network_rules(txn, scope, address),
+            network_rules=frozenset() if has_break_glass else await _list_network_rules(txn, scope, granting, address),
             expires=expires,
             deciding_acls=None if has_other_checks else acls,
         )
@@ -230,11 +235,19 @@ def _describe_filtering(rule: MergedRules) -> Iterator[str]:
     yield from (one.source for one in rule.list_filters)
 
 
-async def _list_network_rules(txn: Transaction, scope: Scope, address: str) -> frozenset[tuple[str, bool]]:
-    """Return those of a namespace and its ancestors, or none if they all allow the address."""
+async def _list_network_rules(
+    txn: Transaction, scope: Scope, patterns: Sequence[str], address: str
+) -> frozenset[tuple[str, bool]]:
+    """Return those of a namespace, its ancestors and the descendants that a pattern reaches.
+
+    The result is empty if they all allow the address.
+    """
+    namespaces = await stored_namespaces(txn)
+    descendants = islice(namespaces.subtree(scope, first=scope), 1, 1 + _DESCENDANTS_MAX)
+    reached = [one for one in descendants if any(overlaps(pattern, one.path) for pattern in patterns)]
     rules = set()
-    for ancestor in (await stored_namespaces(txn)).from_root(scope):
-        for rule in (await txn.parsed(rules_path(ancestor), NetworkRules.decode)).rules.values():
+    for place in (*namespaces.from_root(scope), *reached):
+        for rule in (await txn.parsed(rules_path(place), NetworkRules.decode)).rules.values():
             if rule.allowed is not None:
-                rules.add((ancestor.path + rule.path, bool(rule.allowed) and contained(address, rule.allowed)))
+                rules.add((place.path + rule.path, bool(rule.allowed) and contained(address, rule.allowed)))
     return frozenset() if all(is_allowed for _, is_allowed in rules) else frozenset(rules)

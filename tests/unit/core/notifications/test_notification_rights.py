@@ -65,7 +65,7 @@ async def test_owner_is_whoever_set_the_url(inbox: Inbox, site: Site) -> None:
     await put(site, "hidden", "shop/db")
     await asyncio.sleep(1)
     await other.write(APP, url=f"{URL}/other", paused=False)
-    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/shop/db"]
+    assert set(await inbox.take()) == {"app gap access", "app kv-v2/data-write secret/data/shop/db"}
     await site.write(APP, types=["kv*"])
     await put(site, "hidden")
     assert await inbox.take() == []
@@ -88,7 +88,7 @@ async def test_filters_change_only_with_the_owners_rights_or_with_the_url(inbox:
     assert await inbox.take() == ["app kv-v2/data-write secret/data/hidden"]
     await other.write(APP, url=URL, paths=[])
     await put(site, "hidden", "shop/db")
-    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/db"]
+    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/shop/db"]
 
 
 @notified()
@@ -233,3 +233,56 @@ async def test_end_of_a_rules_time_window_stops_the_next_message(inbox: Inbox, s
     assert await inbox.take(125) == ["app kv-v2/data-write secret/data/db", "app gap access"]
     await put(site, "db")
     assert await inbox.take() == []
+
+
+@notified()
+async def test_child_namespaces_network_rule_that_excludes_the_owner_leaves_gaps(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/namespaces/team")
+    await site.write("team/sys/mounts/secret", type="kv", options={"version": "2"})
+    await site.cluster.request("update", APP, {"url": URL}, token=site.token, remote_address="192.0.2.1:1")
+    await inbox.take()
+    rule = "team/sys/network-rules/rule/office"
+    await site.write(rule, path="secret/office", cidrs=["10.0.0.0/8"], mode="enforced")
+    assert await inbox.take() == ["app gap access"]
+    await ask(site, "delete", rule)
+    assert await inbox.take() == ["app gap access"]
+
+
+@notified()
+async def test_new_owner_gets_a_gap_for_what_was_withheld_from_the_last(inbox: Inbox, site: Site) -> None:
+    await subscribe(await create_user(site, "owner", BASE + SHOP), paths=["secret/shop/*"])
+    await inbox.take()
+    await (await create_user(site, "colleague", BASE + SHOP)).write(APP, url=URL)
+    assert await inbox.take() == []
+    await site.write("sys/policies/acl/colleague", policy=BASE)
+    assert await inbox.take() == ["app gap access"]
+    await put(site, "shop/db")
+    assert await inbox.take() == []
+    await (await create_user(site, "owner", BASE + SHOP)).write(APP, url=URL)
+    assert await inbox.take() == ["app gap access"]
+
+
+@notified()
+async def test_change_of_a_templates_value_stops_the_next_message(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/policies/acl/owner", policy=BASE + grant("secret/data/{{identity.entity.metadata.team}}/*"))
+    await site.write("auth/token/roles/person", allowed_entity_aliases=["ada"], allowed_policies=["owner"])
+    ada = await site.cluster.request("update", "auth/token/create/person", {"entity_alias": "ada"}, token=site.token)
+    entity = f"identity/entity/id/{ada.auth['entity_id']}"
+    await site.write(entity, metadata={"team": "shop"})
+    await subscribe(Site(site.cluster, ada.auth["client_token"], {}))
+    await put(site, "shop/a", "bank/a")
+    assert await inbox.take() == ["app kv-v2/data-write secret/data/shop/a"]
+    await site.write(entity, metadata={"team": "bank"})
+    await put(site, "shop/b", "bank/b")
+    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/bank/b"]
+
+
+@notified()
+async def test_network_rule_for_one_secret_is_not_overtaken_by_its_siblings_verdict(inbox: Inbox, site: Site) -> None:
+    await site.cluster.request("update", APP, {"url": URL}, token=site.token, remote_address="192.0.2.1:1")
+    await put(site, "a")
+    await inbox.take()
+    await site.write("sys/network-rules/rule/office", path="secret/office", cidrs=["10.0.0.0/8"], mode="enforced")
+    for path in ("secret/data/b", "secret/data/office"):
+        await site.cluster.request("update", path, {"data": {"a": "b"}}, token=site.token, remote_address="10.0.0.1:1")
+    assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/b"]
