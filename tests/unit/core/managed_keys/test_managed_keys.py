@@ -2,9 +2,10 @@
 
 import asyncio
 import hashlib
+import itertools
 import re
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from support.node.managed_keys import ECDSA, KEYS, RSA, open_hsm, register, run_
 from support.servers.softhsm import SoftHsm, make_softhsm
 
 from holdfast.cluster.hsm.processes import Hsm
+from holdfast.core.managed_keys.parameters import FIELDS
 from holdfast.core.plugin import (
     FeatureLevel,
     HandlerContext,
@@ -220,6 +222,23 @@ async def test_invalid_parameters_generate_nothing(softhsm: SoftHsm, parameters:
 async def test_name_that_means_no_key_is_rejected(name: str) -> None:
     with pytest.raises(InvalidArgument, match="choose another name"):
         await register(await CoreNode().bootstrap(), name)
+
+
+@pytest.mark.exhaustive
+async def test_empty_value_widens_no_registration_and_generates_nothing(softhsm: SoftHsm) -> None:
+    async with start(softhsm) as node:
+        await register(node, "k")
+        public_key = (await node.ask("read", f"{KEYS}/k"))["public_key"]
+        objects = sorted(run_pkcs11_tool(softhsm, "--list-objects").splitlines())
+        empty_values: tuple[object, ...] = ("", " ", None, [], [""], {})
+        for name, value in itertools.product(FIELDS, empty_values):
+            for key, parameters in (("k", {}), ("new", {"key_label": "absent", **ECDSA})):
+                with suppress(InvalidArgument, FailedPrecondition):
+                    await node.ask("update", f"{KEYS}/{key}", {**parameters, name: value})
+            stored = await node.ask("read", f"{KEYS}/k")
+            assert (stored["public_key"], stored["any_mount"]) == (public_key, False), (name, value)
+        assert (await node.ask("list", KEYS))["keys"] == ["k"]
+    assert sorted(run_pkcs11_tool(softhsm, "--list-objects").splitlines()) == objects
 
 
 async def test_library_and_pin_of_request_are_not_used(softhsm: SoftHsm, tmp_path: Path) -> None:
