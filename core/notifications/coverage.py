@@ -199,7 +199,11 @@ class Coverage:
     async def _try_examples(self, glob: str, event_type: str) -> _Finding:
         """Try the filter itself, and what it shares with each rule that grants events."""
         hidden = None
+        rules = self.access.rules
+        for_type = [rule.pattern for rule in rules if any(matches_glob(event_type, one) for one in rule.granted_types)]
         for located in self._mounts:
+            if hidden is not None and not any(overlaps(one, located.full_path) for one in for_type):
+                continue  # it could only show another denial
             if not (located.has_type(event_type) and await self._list_examples(located, event_type, glob, "*")):
                 continue
             granting = [one for one in self.access.granting_patterns if overlaps(one, located.full_path)]

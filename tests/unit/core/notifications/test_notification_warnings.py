@@ -2,6 +2,7 @@
 
 import itertools
 import random
+from unittest import mock
 
 import pytest
 from support.manual.logins import ADMINISTRATOR, TEAM
@@ -22,6 +23,7 @@ from support.virtual.notified_sites import (
 from support.virtual.simulated_sites import Site
 
 from holdfast.core.notifications.event_paths import EVENT_PATHS
+from holdfast.core.reads.subscription_authorization import EventGuard
 from holdfast.server.assembly.events import DESCRIBERS
 
 APP = f"{SUBSCRIPTIONS}/app"
@@ -169,3 +171,16 @@ async def test_list_filter_that_hides_only_some_names_causes_no_warning(inbox: I
     for name in ("db", "hidden"):
         await ask(site, "delete", f"secret/metadata/{name}")
     assert await inbox.take() == ["app kv-v2/metadata-delete secret/metadata/db"]
+
+
+@notified()
+async def test_mounts_without_a_grant_cost_one_example(inbox: Inbox, site: Site) -> None:
+    for number in range(10):
+        await site.write(f"sys/mounts/m{number}", type="kv", options={"version": "2"})
+    owner = await create_user(site, "owner", BASE + grant("*", '["kv-v1/write"]'))
+    await list_warnings(owner, types=["kv-v2/data-write"])
+    await inbox.take()
+    with mock.patch.object(EventGuard, "allows", autospec=True, side_effect=EventGuard.allows) as allows:
+        (warning,) = (await ask(site, "read", APP))["warnings"]
+    assert "subscribe_event_types" in warning
+    assert len({call.args[1].mount_path for call in allows.call_args_list}) == 1
