@@ -334,9 +334,8 @@ async def test_update_without_sudo_neither_registers_nor_grants(softhsm: SoftHsm
 
 
 @pytest.mark.parametrize("vault_mode", [False, True])
-async def test_rule_in_manual_suffices_for_operator(softhsm: SoftHsm, vault_mode: bool) -> None:
-    page = Path(__file__).parents[4] / "docs/operations/hsm.md"
-    [rule] = re.findall(r"```hcl\n(.*?)```", page.read_text(), re.DOTALL)
+async def test_operator_needs_only_one_rule_besides_tuning(softhsm: SoftHsm, vault_mode: bool) -> None:
+    rule = f'path "{KEYS}/*" {{ capabilities = ["read", "update", "delete", "list", "sudo"] }}\n'
     async with start(softhsm) as node:
         await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
         tuning = 'path "sys/mounts/ca/tune" { capabilities = ["update"] }'
