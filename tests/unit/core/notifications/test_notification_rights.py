@@ -21,6 +21,7 @@ from support.virtual.notified_sites import (
     run_notified,
     subscribe,
 )
+from support.virtual.restored_sites import restore, save
 from support.virtual.simulated_sites import Site
 
 from holdfast.core.notifications.owner_access import OwnerAdmission
@@ -286,3 +287,16 @@ async def test_network_rule_for_one_secret_is_not_overtaken_by_its_siblings_verd
     for path in ("secret/data/b", "secret/data/office"):
         await site.cluster.request("update", path, {"data": {"a": "b"}}, token=site.token, remote_address="10.0.0.1:1")
     assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/b"]
+
+
+@notified()
+async def test_restore_of_a_narrower_policy_stops_the_next_message(inbox: Inbox, site: Site) -> None:
+    await subscribe(await create_user(site, "owner", BASE + SHOP))
+    await inbox.take()
+    snapshot = await save(site)
+    await site.write("sys/policies/acl/owner", policy=BASE + grant("secret/*"))
+    await put(site, "bank/a")
+    assert "app kv-v2/data-write secret/data/bank/a" in await inbox.take()
+    await restore(site, snapshot)
+    await put(site, "bank/b", "shop/b")
+    assert await inbox.take() == ["app gap interrupted", "app kv-v2/data-write secret/data/shop/b"]
