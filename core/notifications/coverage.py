@@ -8,7 +8,9 @@ pattern is quoted only if the filter spells out its mount and the pattern covers
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -102,6 +104,25 @@ class Coverage:
         except _TooLarge:
             pass
         return [warning for warning in warnings if warning]
+
+    async def list_unnamed_types(self) -> list[str]:
+        """Return a text for each type that must be named, if a filter names its mount and no type is named."""
+        subscription = self.subscription
+        if not subscription.paths or set(subscription.types) - {"*"}:
+            return []
+        texts: dict[str, str] = {}
+        with suppress(_TooLarge):
+            await self._load_mounts(self.access.reaching_patterns)
+            for located, glob in itertools.product(self._mounts, subscription.paths):
+                if not (subscription.namespace + glob).startswith(located.full_path):
+                    continue
+                for event_type in EVENT_PATHS.keys() - self._list_types():
+                    if await self._list_examples(located, event_type, glob, "*"):
+                        texts[event_type] = (
+                            f'the path filter "{glob}" gets no {event_type}, which is sent only if it is named: add a'
+                            f' type such as "{event_type.partition("/")[0]}/*"'
+                        )
+        return list(texts.values())
 
     async def differs_from(self, earlier: OwnerAccess) -> bool:
         """Return whether the owner may get other selected messages than with an earlier access."""

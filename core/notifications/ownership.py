@@ -41,8 +41,9 @@ class Ownership:
         return subscription
 
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
-        """Return why messages may not be sent."""
-        warnings = await self._rights().list_warnings(subscription)
+        """Return a write's warnings. Only they mention unnamed types, which the writer may not want."""
+        rights = self._rights()
+        warnings = await rights.list_warnings(subscription) or tuple(await rights.list_unnamed_types(subscription))
         return (ENDS_WITH_TOKEN, *warnings) if subscription.needs_token else warnings
 
     async def _check_owner(self, ctx: HandlerContext, subscription: Subscription) -> None:

@@ -111,6 +111,14 @@ class OwnerRights:
 
         return await self._ask(subscription, explain)
 
+    async def list_unnamed_types(self, subscription: Subscription) -> list[str]:
+        """Return which rotations and renewals a path filter would select if their types were named."""
+
+        def ask(access: OwnerAccess) -> Awaitable[list[str]]:
+            return self._read(lambda txn: Coverage(txn, subscription, access).list_unnamed_types())
+
+        return await self._ask(subscription, ask)
+
     async def differ(self, subscription: Subscription, earlier: OwnerAccess, later: OwnerAccess) -> bool:
         """Return whether the owner may get other selected messages with one access than with another."""
         try:

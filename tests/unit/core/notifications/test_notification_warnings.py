@@ -184,3 +184,16 @@ async def test_mounts_without_a_grant_cost_one_example(inbox: Inbox, site: Site)
         (warning,) = (await ask(site, "read", APP))["warnings"]
     assert "subscribe_event_types" in warning
     assert len({call.args[1].mount_path for call in allows.call_args_list}) == 1
+
+
+@notified()
+async def test_only_the_write_mentions_a_mounts_unnamed_type(inbox: Inbox, site: Site) -> None:
+    await site.write("sys/mounts/pki", type="pki")
+    owner = await create_user(site, "owner", BASE + ATTENTION + grant("*"))
+    (warning,) = await list_warnings(owner, paths=["pki/*"])
+    assert 'add a type such as "pki/*"' in warning
+    assert (await ask(site, "read", APP))["warnings"] == []
+    await inbox.take()
+    assert (await ask(site, "read", "sys/attention"))["items"] == []
+    for filters in ({"paths": ["pki/*"], "types": ["attention/*"]}, {"paths": ["pki/issuer/*"]}, {"paths": ["*"]}):
+        assert await list_warnings(owner, **filters) == []
