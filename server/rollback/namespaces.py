@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from holdfast.common.migration.versions import VAULT
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.vault import Rejected
+
+_UNSUPPORTED = "the target does not support namespaces, so nothing in or below this one exists there"
 
 
 async def carry_namespaces(run: Run) -> list[Area]:
@@ -42,14 +45,17 @@ async def _carry_namespace(parent: Area, scope: Scope, name: str) -> Area | None
                 return None
             _record_storage(parent.run, scope, entry)
             return Area(parent.run, scope, "", scope.path, imported_path)
+        # The community edition declares the route, and rejects only the write, which a preview does not send.
+        if parent.run.report.dry_run and (await parent.run.vault.version()).product == VAULT:
+            parent.add(Severity.NOT_CARRIED, "namespace", name, _UNSUPPORTED)
+            return None
         if parent.vault_path is not None:
             await parent.run.vault.parameters(parent.vault_path + path)
         metadata = await parent.run.snapshot.record(parent.scope.shared(f"namespace/{name}"))
         entry = await parent.write(path, {"custom_metadata": metadata.get("custom_metadata") or {}})
         _record_storage(parent.run, scope, entry)
     except (Rejected, KeyError):
-        reason = "the target does not support namespaces, so nothing in or below this one exists there"
-        parent.add(Severity.NOT_CARRIED, "namespace", name, reason)
+        parent.add(Severity.NOT_CARRIED, "namespace", name, _UNSUPPORTED)
         return None
     parent.changed("create", "namespace", name)
     return Area(parent.run, scope, "", None if parent.run.report.dry_run else scope.path, None)

@@ -55,3 +55,15 @@ def test_namespace_keeps_its_static_password_its_policies_and_its_lock(tmp_path:
         assert child.read("database/static-creds/app")["password"] == password
         assert child.read("sys/policies/acl/app")["policy"] == POLICY
         assert saved.run(root, is_empty=True, dry_run=True).unaccepted == ["locked-namespace:eu"]
+
+
+def test_preview_and_rollback_name_the_namespace_that_the_community_edition_loses(tmp_path: Path) -> None:
+    with running_cluster(1) as running, contextlib.closing(Api.of_cluster(running)) as cluster:
+        cluster.write("sys/namespaces/eu")
+        cluster.write("eu/sys/policies/acl/app", policy=POLICY)
+        saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
+    with raft_vault() as vault:
+        for dry_run in (True, False):
+            report = saved.run(vault, is_empty=True, dry_run=dry_run)
+            assert "namespace eu: the target does not support namespaces" in report.as_text()
+            assert not [change for change in report.changes if change.name.startswith("eu")]
