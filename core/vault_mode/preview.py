@@ -18,7 +18,7 @@ from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Operation, PathSpec
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.acl import AccessRequest, Acl
+from holdfast.core.policy.acl import AccessRequest, Acl, Reason
 from holdfast.core.policy.effects import NOT_GRANTING, restricts_other_spelling
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
@@ -79,11 +79,17 @@ async def _changed_routes(services: Services, txn: Transaction, scope: Scope) ->
     return changed
 
 
-def find_impacts(policies: Mapping[str, Sequence[Rule]], routes: Sequence[ChangedRoute]) -> list[Impact]:
-    """Return one example for each policy of a namespace, subject and direction."""
+def find_impacts(
+    policies: Mapping[str, Sequence[Rule]], routes: Sequence[ChangedRoute], *, skip_shadowed: bool = False
+) -> list[Impact]:
+    """Return one example for each policy of a namespace, subject and direction.
+
+    skip_shadowed: omit a list that one policy grants, and that another hides only because its rule lacks `list`.
+    """
     acls = {name: _with_any_identity(Acl({name: rules})) for name, rules in policies.items()}
     first: dict[tuple[str, str, bool], Impact] = {}
-    for impact in itertools.chain(_of_routes(acls, routes), _of_lists(acls), _of_templates(policies)):
+    lists = _of_lists(acls, skip_shadowed=skip_shadowed)
+    for impact in itertools.chain(_of_routes(acls, routes), lists, _of_templates(policies)):
         key = impact.policy, impact.subject, impact.widens
         if key not in first or (first[key].with_policy and not impact.with_policy):
             first[key] = impact
@@ -136,7 +142,7 @@ def _access(spec: PathSpec, path: str, operation: Operation) -> AccessRequest:
     return AccessRequest(f"{path}/" if operation is Operation.LIST else path, operation, sudo=spec.sudo)
 
 
-def _of_lists(acls: Mapping[str, Acl]) -> Iterator[Impact]:
+def _of_lists(acls: Mapping[str, Acl], *, skip_shadowed: bool) -> Iterator[Impact]:
     """Compare the lists of the folders that a rule matches either only with or only without the final slash.
 
     A token's policies interact, so each policy is evaluated alone and with every other policy that matches.
@@ -157,8 +163,14 @@ def _of_lists(acls: Mapping[str, Acl]) -> Iterator[Impact]:
         for name, other in itertools.product(names, sorted(matching)):
             both = [acls[one] for one in {name, other}]
             off, on = (_rank_list(Acl.union(both, vault_mode=mode), access) for mode in (False, True))
-            if off != on:
+            if off != on and not (skip_shadowed and _is_shadowed(both, access)):
                 yield Impact(name, "lists", on > off, f"list {path}", "" if other == name else other)
+
+
+def _is_shadowed(acls: Sequence[Acl], access: AccessRequest) -> bool:
+    """Return whether a policy grants a list alone, but not beside the others, although none of them denies it."""
+    is_granted = any(_allows(Acl.union([acl], vault_mode=False), access) for acl in acls)
+    return is_granted and Acl.union(acls, vault_mode=False).decide(access).reason is Reason.MISSING
 
 
 def _rank_list(acl: Acl, access: AccessRequest) -> int:

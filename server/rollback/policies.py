@@ -96,7 +96,7 @@ async def _report_looser_rules(namespace: Area, policies: dict[str, tuple[str, S
     if (await read_setting(namespace.run.snapshot.transaction())).loosens_policies:
         return
     changed = {name for name, (text, _) in policies.items() if not is_as_imported(namespace, name, text)}
-    for impact in find_impacts({name: rules for name, (_, rules) in policies.items()}, routes=()):
+    for impact in find_impacts({name: rules for name, (_, rules) in policies.items()}, (), skip_shadowed=True):
         if impact.widens and changed & {impact.policy, impact.with_policy}:
             together = f", together with the policy {impact.with_policy}" if impact.with_policy else ""
             reason = f"Vault's rules for {impact.subject}, unlike OpenBao's, also allow {impact.example}{together}"

@@ -359,6 +359,7 @@ def test_preview_names_the_policies_that_grant_more(move: Move) -> None:
     assert not list_hidden_folder(move.target, "corrected")
     assert re.search(f"policy browser: .*list {HIDDEN_FOLDER}", move.preview)
     assert "policy own-team: " in move.preview
+    assert not re.search("policy (default|team-shop): ", move.preview)
     assert not re.search(f"policy corrected: .*list {HIDDEN_FOLDER}", move.preview)
 
 
