@@ -176,11 +176,21 @@ def test_the_vault_issuer_signs_other_keys_and_a_common_name(rig: Rig, algorithm
 
 
 @pytest.mark.usefixtures("vault_issuer")
-def test_a_name_outside_the_role_is_rejected_with_the_reason(rig: Rig) -> None:
-    create_certificate(rig, "outside", dnsNames=["bank.example.com"])
-    wait_for(lambda: rig.get("certificates", "outside").get("status", {}).get("lastFailureTime"), "the request fails")
-    assert "not allowed by this role" in str(rig.get("certificates", "outside")["status"]["conditions"])
-    assert not rig.read_secret("outside")
+@pytest.mark.parametrize(
+    ("name", "spec", "reason"),
+    [
+        ("outside", {"dnsNames": ["bank.example.com"]}, "allowed_domains"),
+        ("localhost", {"dnsNames": ["localhost"]}, "not allowed by this role"),
+        ("address", {"dnsNames": [WEBSITE], "ipAddresses": ["192.0.2.1"]}, "IP addresses are not allowed"),
+    ],
+)
+def test_a_name_outside_the_role_is_rejected_with_the_reason(
+    rig: Rig, name: str, spec: dict[str, list[str]], reason: str
+) -> None:
+    create_certificate(rig, name, **spec)
+    wait_for(lambda: rig.get("certificates", name).get("status", {}).get("lastFailureTime"), "the request fails")
+    assert reason in str(rig.get("certificates", name)["status"]["conditions"])
+    assert not rig.read_secret(name)
 
 
 def create_certificate(rig: Rig, name: str, **spec: object) -> None:

@@ -69,7 +69,12 @@ def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, re
     dns, emails = sans.dns, sans.emails
     # This includes the common name: even if cn_validations is disabled, it must be allowed to become a SAN.
     if not all(_allowed(role, name, caller) for name in (*dns, *emails)):
-        raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
+        # The name is not quoted: the audit log hashes a request's values, but not its error.
+        raise InvalidArgument(
+            "a subject alternate name is not allowed by this role: compare each DNS name and email address with the"
+            " role's allowed_domains, allow_subdomains, allow_bare_domains and allow_wildcard_certificates",
+            field="alt_names",
+        )
     if any(len(label) > _LABEL_LENGTH_MAX for name in dns for label in to_idna(name).split(".")):
         raise InvalidArgument(
             f"a DNS name has an invalid label: each label can have up to {_LABEL_LENGTH_MAX} characters",
