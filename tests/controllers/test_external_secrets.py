@@ -186,8 +186,8 @@ def never_missing(synced: Synced, *installations: Installation) -> Iterator[None
         done.set()
         for reader in readers:
             reader.join()
-    assert not missing
-    assert synced.list_versions() == versions
+    assert not missing, "a pod responded with 404"
+    assert synced.list_versions() == versions, "a Secret changed"
 
 
 def test_a_change_reaches_the_secrets_through_a_leader_kill(rig: Rig, synced: Synced) -> None:
@@ -344,11 +344,17 @@ def test_a_deletion_in_holdfast_deletes_the_secrets(rig: Rig, synced: Synced) ->
 
 
 def test_a_moved_mount_deletes_the_secrets(rig: Rig, synced: Synced) -> None:
-    rig.run("holdfast secrets move secret moved")
-    try:
-        wait_for(lambda: not any(synced.read().values()), "the Secrets are deleted")
-    finally:
-        rig.run("holdfast secrets move moved secret")
+    """This test and the next also show that `never_missing` can fail."""
+
+    def move_and_return() -> None:
+        rig.run("holdfast secrets move secret moved")
+        try:
+            wait_for(lambda: not any(synced.read().values()), "the Secrets are deleted")
+        finally:
+            rig.run("holdfast secrets move moved secret")
+
+    with pytest.raises(AssertionError, match="a pod responded with 404"), never_missing(synced, rig.holdfast):
+        move_and_return()
     synced.wait_for_value("first")
 
 
@@ -357,7 +363,7 @@ def test_a_list_filter_drops_the_hidden_keys(rig: Rig, synced: Synced) -> None:
         capabilities = ["list"]
         list_scan_response_keys_filter_path = "unreadable/{{{{ .key }}}}"
     }}"""
-    with with_rules(rig, rules):
+    with pytest.raises(AssertionError, match="a Secret changed"), never_missing(synced), with_rules(rig, rules):
         wait_for(lambda: not synced.read()["find"], "the hidden keys are dropped")
 
 
