@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -102,7 +103,7 @@ def configure(recipe: Recipe, daemon: Rsyslog, name: str, block: str) -> None:
         "/etc/rsyslog.d": str(directory),
         "/etc/logrotate.d": str(daemon.folder),
         "/var/log": str(daemon.folder),
-        "/usr/lib/rsyslog/rsyslog-rotate": f"'kill -HUP $(cat {daemon.folder}/pid)'",
+        "systemctl kill -s HUP rsyslog": f"kill -HUP $(cat {daemon.folder}/pid)",
     }
     recipe.run(block)
 
@@ -236,6 +237,27 @@ def test_collector_rejects_a_certificate_of_another_ca(shipping: Shipping) -> No
 
     eventually(is_rejected, "the collector rejects the forwarder", every_s=0.25)
     assert "untrusted" not in json.dumps(shipping.read_collected())
+
+
+def test_expired_certificate_stops_forwarding_until_it_is_renewed(shipping: Shipping) -> None:
+    def restart_with_certificate(ttl: str) -> None:
+        shipping.forwarder.stop()
+        issued = shipping.client.logical.write("pki/issue/web", {"common_name": "node-1.example.com", "ttl": ttl}).data
+        (shipping.forwarder.folder / "rsyslog.d/server.crt").write_text(issued["certificate"])
+        (shipping.forwarder.folder / "rsyslog.d/server.key").write_text(issued["private_key"])
+        if ttl == "1s":
+            eventually(lambda: time.time() > issued["expiration"] + 1, "the certificate expires")
+        start(shipping.forwarder)
+
+    def is_rejected() -> bool:
+        shipping.write("expired")
+        return "authentication error" in (shipping.collector.folder / "output").read_text()
+
+    restart_with_certificate("1s")
+    eventually(is_rejected, "the collector rejects the forwarder", every_s=0.25)
+    assert "secret/data/expired" not in json.dumps(shipping.read_collected())
+    restart_with_certificate("1h")
+    shipping.write_until_collected("renewed")
 
 
 def test_requests_are_served_while_the_forwarder_is_stopped(shipping: Shipping) -> None:
