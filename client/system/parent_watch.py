@@ -82,7 +82,7 @@ def _watcher() -> int:
             [sys.executable, "-I", "-S", __file__],
             {},
             file_actions=[(os.POSIX_SPAWN_DUP2, theirs.fileno(), 0)],
-            setsid=True,  # the watcher must not receive Ctrl-C
+            setpgroup=0,  # the watcher must not receive Ctrl-C; the Linux package's Python lacks `setsid`
         )
     return ours.detach()
 
