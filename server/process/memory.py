@@ -135,7 +135,7 @@ def _overwrite_steps() -> Iterator[None]:
         yield
         taken = [bytes(size - overhead) for _ in range(KEY_BLOCKS if size <= KEY_SIZE_MAX else SMALL_BLOCKS)]
         del taken
-    if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "mallinfo2"):
+    if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "malloc_trim"):
         _overwrite_cached_blocks(libc)
         # The smallest block that Python asks malloc for fits into every larger one that is free.
         blocks = min(_free_bytes(libc), LARGE_BYTES_MAX) // SMALL_BYTES_MAX
@@ -160,18 +160,27 @@ def _overwrite_cached_blocks(libc: ctypes.CDLL) -> None:
             libc.free(ctypes.c_void_p(block))
 
 
-class _MallInfo(ctypes.Structure):
-    """struct mallinfo2 of malloc.h."""
+_MALLINFO_FIELDS = (
+    "arena", "ordblks", "smblks", "hblks", "hblkhd", "usmblks", "fsmblks", "uordblks", "fordblks", "keepcost",
+)  # fmt: skip
 
-    _fields_ = [
-        (name, ctypes.c_size_t)
-        for name in (
-            "arena", "ordblks", "smblks", "hblks", "hblkhd", "usmblks", "fsmblks", "uordblks", "fordblks", "keepcost",
-        )
-    ]  # fmt: skip
+
+class _MallInfo2(ctypes.Structure):
+    """struct mallinfo2 of malloc.h, since glibc 2.33."""
+
+    _fields_ = [(name, ctypes.c_size_t) for name in _MALLINFO_FIELDS]
+
+
+class _MallInfo(ctypes.Structure):
+    """struct mallinfo of malloc.h. Its counts wrap at 4 GiB."""
+
+    _fields_ = [(name, ctypes.c_uint) for name in _MALLINFO_FIELDS]
 
 
 def _free_bytes(libc: ctypes.CDLL) -> int:
     """Return the number of free bytes that malloc holds for reuse."""
-    libc.mallinfo2.restype = _MallInfo
-    return int(libc.mallinfo2().fordblks)
+    if hasattr(libc, "mallinfo2"):
+        libc.mallinfo2.restype = _MallInfo2
+        return int(libc.mallinfo2().fordblks)
+    libc.mallinfo.restype = _MallInfo
+    return int(libc.mallinfo().fordblks)

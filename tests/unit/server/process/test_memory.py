@@ -15,6 +15,15 @@ from holdfast.server.process import memory
 from holdfast.server.process.memory import has_lock_capability, swap_is_on
 
 PREPARE = "import sys, resource\nfrom holdfast.server.process.memory import lock_memory, overwrite_freed_memory\n"
+BEFORE_GLIBC_2_33 = """
+import ctypes
+class OldLibrary(ctypes.CDLL):
+    def __getitem__(self, name):
+        if name == "mallinfo2":
+            raise AttributeError(name)
+        return super().__getitem__(name)
+ctypes.CDLL = OldLibrary
+"""
 
 
 def run(script: str) -> str:
@@ -50,12 +59,15 @@ def test_swap_is_detected() -> None:
     assert swap_is_on() == (len(Path("/proc/swaps").read_text().splitlines()) > 1)
 
 
-@pytest.mark.parametrize("size", [32, 64, 200, 450, 900])
-def test_freed_objects_are_overwritten(size: int) -> None:
+@pytest.mark.parametrize(
+    ("size", "setup"),
+    [*((size, "") for size in (32, 64, 200, 450, 900)), pytest.param(900, BEFORE_GLIBC_2_33, id="900-old-glibc")],
+)
+def test_freed_objects_are_overwritten(size: int, setup: str) -> None:
     """The subprocess reports after freeing its object, and again after overwriting freed memory."""
     seed = os.urandom(16)
     script = PREPARE + (
-        f"import hashlib\nseed = bytes.fromhex('{seed.hex()}')\n"
+        f"{setup}import hashlib\nseed = bytes.fromhex('{seed.hex()}')\n"
         f"secret = (hashlib.sha256(seed).digest() * 40)[:{size}]\n"
         "print('held', flush=True)\nsys.stdin.readline()\n"
         "del secret\noverwrite_freed_memory()\nprint('overwritten', flush=True)\nsys.stdin.readline()\n"
