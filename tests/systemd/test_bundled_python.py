@@ -29,6 +29,23 @@ CREATE_HSM_KEY = f"""
     echo "seal: {{on_quorum_return: auto, providers: {{hsm: $provider}}}}" | sudo tee -a /etc/holdfast/node.yaml
 """
 
+HTTPS_CLIENTS = (
+    "urllib.request.urlopen(url, context=tls.client_context()).status",
+    "tls.requests_session().get(url).status_code",
+    'httpsession.URLLib3Session().send(awsrequest.AWSRequest("GET", url).prepare()).status_code',
+)
+"""Holdfast's own client, and those of Azure's and AWS's SDKs."""
+
+
+def fetch_status(host: DebianHost, client: str) -> str:
+    return host.run(f"""{PYTHON} -c 'if True:
+        import urllib.request
+        from botocore import awsrequest, httpsession
+        from holdfast.common import tls
+        url = "https://localhost:8200/v1/sys/seal-status"
+        print({client})'
+    """)
+
 
 @pytest.mark.parametrize("release", SUITES)
 def test_softhsm_unseals_the_node_with_the_systems_openssl(host: DebianHost) -> None:
@@ -47,16 +64,13 @@ def test_softhsm_unseals_the_node_with_the_systems_openssl(host: DebianHost) -> 
 
 @pytest.mark.parametrize("release", SUITES)
 def test_cas_are_the_systems(host: DebianHost) -> None:
-    fetch = f"""{PYTHON} -c 'if True:
-        import urllib.request
-        from holdfast.common.tls import client_context
-        print(urllib.request.urlopen("https://localhost:8200/v1/sys/seal-status", context=client_context()).status)'
-    """
     host.run(f"{INSTALL}; {START}")
-    with pytest.raises(CommandError, match="CERTIFICATE_VERIFY_FAILED"):
-        host.run(fetch)
+    for client in HTTPS_CLIENTS:
+        with pytest.raises(CommandError, match="CERTIFICATE_VERIFY_FAILED"):
+            fetch_status(host, client)
     host.run("sudo cp /etc/holdfast/tls/ca.crt /usr/local/share/ca-certificates/; sudo update-ca-certificates")
-    assert host.run(fetch) == "200"
+    for client in HTTPS_CLIENTS:
+        assert fetch_status(host, client) == "200"
 
 
 def test_python_plugin_is_loaded_from_its_own_directory(machine: Machine, host: DebianHost) -> None:
