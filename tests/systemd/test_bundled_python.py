@@ -86,6 +86,9 @@ def test_python_plugin_is_loaded_from_its_own_directory(machine: Machine, host: 
     """)
     host.interact(f"{START}; {INITIALIZE}")
     check_eventually(host, "holdfast secrets enable buckets", "…buckets…")
+    as_node = "sudo -u holdfast env PYTHONPATH=/opt/holdfast-plugins"
+    command = f"holdfast print token | {as_node} holdfast operator upgrade-check -ask -config=/etc/holdfast/node.yaml"
+    assert "Nothing that was checked would stop" in host.run(command)
 
 
 def test_binary_plugin_runs_without_the_bundled_libraries(machine: Machine, host: DebianHost) -> None:
