@@ -119,6 +119,7 @@ def drill(
         arguments += [f"--{name}={value}" for name, value in shape.items()]
         arguments += [*(["--rehearse"] if rehearse else []), "--", incident]
     environment = {name: value for name, value in app.environment.items() if not name.startswith(_FOREIGN)}
+    environment["PYTHONSAFEPATH"] = "1"  # neither the drill nor its nodes import files from the current directory
     sys.stdout.flush()
     os.execve(sys.executable, [sys.executable, "-m", "holdfast.chaos.drills.main", *arguments], environment)  # noqa: S606
 

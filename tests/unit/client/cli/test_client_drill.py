@@ -47,7 +47,7 @@ def test_drill_reads_only_cluster_size(drill: Drill, node: FakeNode, handed_over
     assert drill("seal", VAULT_ADDR="other:8200") == (0, "")
     ((arguments, environment),) = handed_over
     assert arguments == ["--format", "table", "--nodes=3", "--shares=5", "--threshold=3", "--", "seal"]
-    assert environment == {"TERM": "xterm"}
+    assert environment == {"TERM": "xterm", "PYTHONSAFEPATH": "1"}
     assert set(node.cluster.methods()) == {"SealStatus", "ListPeers"}
     assert node.address not in json.dumps(handed_over)
 
