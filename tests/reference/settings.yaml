@@ -92,7 +92,7 @@ seal.providers.NAME(azurekeyvault).client_id: The ID of the Azure application or
 seal.providers.NAME(azurekeyvault).secret_file: A file whose first line is the application's client secret.
 seal.providers.NAME(azurekeyvault).client_secret: The client secret itself (insecure).
 seal.providers.NAME(azurekeyvault).authority: The login authority, if it is not Microsoft's.
-seal.providers.NAME(azurekeyvault).ca_file: The CA to trust for Azure. Defaults to the system's CAs.
+seal.providers.NAME(azurekeyvault).ca_file: The CA to trust for Azure. Defaults to the system's CAs in the Linux package, and elsewhere to the public CAs that the library includes.
 seal.providers.NAME(gcpckms).credentials_file: A service account key, a workload identity federation configuration, or impersonated or user credentials. Without it, Google's default credential chain is used.
 seal.providers.NAME(pkcs11).module: The path of the vendor's PKCS#11 library.
 seal.providers.NAME(pkcs11).pin_file: A file whose first line is the PIN. Set either this or `pin_env`.
@@ -118,7 +118,7 @@ snapshots.s3.region: The region of the bucket.
 snapshots.s3.path_style: Whether the bucket name is in the URL path instead of the host name.
 snapshots.s3.server_side_encryption: How the store encrypts each snapshot. Defaults to the bucket's setting.
 snapshots.s3.kms_key_id: The KMS key for `aws:kms` or `aws:kms:dsse`. Defaults to the key that AWS manages.
-snapshots.s3.ca_file: The CA of the S3 store. Defaults to the system's CAs.
+snapshots.s3.ca_file: The CA of the S3 store. Defaults to the system's CAs in the Linux package, and elsewhere to the public CAs that the library includes.
 initialize.pgp_keys: For [self-initialization](../operations/self-initialization.md), one OpenPGP public key for each unseal key; ASCII-armored, base64, `env://NAME` or `file://PATH`.
 initialize.requests[].name: A unique name. A completed request is never run again under the same name.
 initialize.requests[].path: The API path, without `/v1/`.
