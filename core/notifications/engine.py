@@ -17,7 +17,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.notifications import destinations, payloads, receivers, transport
 from holdfast.core.notifications.filters import selects_type
 from holdfast.core.notifications.messages import ITEM_TYPES, TEST, Format, Message
-from holdfast.core.notifications.ownership import Ownership, check_owners_rights
+from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN, Ownership, check_owners_rights
 from holdfast.core.notifications.records import (
     MOUNT,
     PROGRESS,
@@ -182,6 +182,8 @@ class NotificationsEngine:
         await _save(ctx, tree, subscription)
         has_filter = ctx.data["types"] is not None or ctx.data["paths"] is not None
         warnings = await self._ownership.list_warnings(subscription) if ctx.data["url"] or has_filter else ()
+        if ctx.data["url"] and subscription.needs_token:  # only then is the caller's token the owner's
+            warnings = (ENDS_WITH_TOKEN, *warnings)
         if before is None:
             return Response(data={"signing_secret": payloads.encode_secret(subscription.key)}, warnings=warnings)
         if before.authorization and not subscription.authorization and ctx.data["authorization"] is None:

@@ -41,10 +41,9 @@ class Ownership:
         return subscription
 
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
-        """Return a write's warnings. Only they mention unnamed types, which the writer may not want."""
+        """Return a write's warnings about the filters. Only they mention unnamed types, which the writer may not want."""
         rights = self._rights()
-        warnings = await rights.list_warnings(subscription) or tuple(await rights.list_unnamed_types(subscription))
-        return (ENDS_WITH_TOKEN, *warnings) if subscription.needs_token else warnings
+        return await rights.list_warnings(subscription) or tuple(await rights.list_unnamed_types(subscription))
 
     async def _check_owner(self, ctx: HandlerContext, subscription: Subscription) -> None:
         if ctx.caller.token.num_uses:
