@@ -37,7 +37,7 @@ REVIEWED = {
         pki:excluded_uri_domains pki:permitted_uri_domains pki:street_address pki:uri_sans secret:hosts
         ssh:critical_options ssh:public_key sys/audit-search:remote_address sys/join-token:hosts
         sys/why-denied:remote_address totp:url seal/age:recipient audit/syslog:tag auth/gcp:google_certs_endpoint
-        sys/notifications:allowed_hosts
+        sys/notifications:allowed_hosts sys/managed-keys:library
     """,
     "an identifier that is looked up in a table": """
         database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
@@ -57,6 +57,7 @@ REVIEWED = {
     "a host and a port on the network": """
         auth/kerberos:url auth/ldap:url ldap:url auth/radius:host sys/join:api_address sys/join:cluster_address
         sys/storage:api_address sys/storage:cluster_address auth/ldap:rotation_url database:host
+        sys/notifications:proxied_hosts
     """,
     "a database URL": "database:connection_url secret:connection_url",
     "checked against the node's destinations": """

@@ -40,7 +40,7 @@ NOT_COMPARED = {
     "auth/cert/crls/*": "crl fail_open url",
     "ldap/static-role/*": "skip_import_rotation",
     "pki/config/auto-tidy": "tidy_revocation_list",
-    "ssh/config/ca": "generate_signing_key key_bits key_type",
+    "ssh/config/ca": "generate_signing_key key_bits key_type managed_key_id managed_key_name",
     "ssh/roles/*": "issuer_ref key_bits",  # Vault lacks issuer_ref
     "totp/keys/*": "enabled exported generate key key_size qr_size skew url",  # Vault lacks enabled
     "transit/keys/*": "context parameter_set",
