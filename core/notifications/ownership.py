@@ -41,7 +41,7 @@ class Ownership:
         return subscription
 
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
-        """Return a write's warnings about the filters. Only they mention unnamed types, which the writer may not want."""
+        """Return the warnings about a write's filters. Only they mention unnamed types, which may be unwanted."""
         rights = self._rights()
         return await rights.list_warnings(subscription) or tuple(await rights.list_unnamed_types(subscription))
 
