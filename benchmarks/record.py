@@ -126,6 +126,15 @@ class Series:
         """Operations per second."""
         return median(round_.done.operations / round_.done.wall_s for round_ in self.rounds)
 
+    def throughput_ratios(self, other: Series) -> list[float]:
+        """Return the operations per second divided by those of `other`, for each pair of corresponding rounds."""
+        pairs = ((mine.done, theirs.done) for mine, theirs in zip(self.rounds, other.rounds, strict=True))
+        return [
+            (mine.operations / mine.wall_s) / (theirs.operations / theirs.wall_s)
+            for mine, theirs in pairs
+            if theirs.operations
+        ]
+
     @property
     def operations(self) -> int:
         """The number of successful operations in all rounds."""

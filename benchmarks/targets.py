@@ -45,6 +45,9 @@ FLEET = "fleet"
 _BASELINE_FAILURES_MAX = 0.01
 """The most failures per successful operation that a baseline may have. Failed requests inflate its cost per success."""
 
+_RATES = ("per_second", "secrets_per_cpu_s")
+"""The figures for which more is better."""
+
 _WORKERS_RATIO = "workers_ratio"
 _CALL_FIGURES = ("uncached read", "repeated read", "repeated gRPC read", "write", "login", "renewal")
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
@@ -180,15 +183,17 @@ def _at_rest_ms(comparison: Comparison | None) -> float | None:
 
 def _evaluate_relative(target: Target, comparison: Comparison | None) -> Verdict:
     """Evaluate a relative target against the first baseline server that was measured with few or no failures."""
-    for server, at_most in target.beside.items():
+    is_rate = target.figure in _RATES
+    bound = "at least" if is_rate else "at most"
+    for server, limit in target.beside.items():
         mine = _figure(target, comparison, target.workload)
         theirs = _figure(target, comparison, target.workload, server)
         if comparison is not None and mine and theirs and not _failed_often(comparison.of(target.workload, server)):
             if target.figure == "seconds" and _failed_often(comparison.of(target.workload, comparison.servers[0].name)):
                 break  # rejecting the work shortens it
             ratio = _ratio(comparison, target, server) or mine / theirs
-            return Verdict(target, f"at most {at_most:g}", ratio, server, reached=ratio <= at_most)
-    return Verdict(target, " or ".join(f"at most {ratio:g} of {server}" for server, ratio in target.beside.items()))
+            return Verdict(target, f"{bound} {limit:g}", ratio, server, ratio >= limit if is_rate else ratio <= limit)
+    return Verdict(target, " or ".join(f"{bound} {limit:g} of {server}" for server, limit in target.beside.items()))
 
 
 def _failed_often(series: Series | None) -> bool:
@@ -198,17 +203,20 @@ def _failed_often(series: Series | None) -> bool:
 
 
 def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:
-    """Return the median, over the rounds, of the first server's CPU time per operation divided by that of `server`.
+    """Return the median, over the rounds, of the judged server's CPU time or throughput divided by that of `server`.
 
-    Ratios are taken per round, as in the report, so that background load affects both servers alike. Returns None if
-    the target is not about CPU time, or if a server was not measured.
+    Ratios are taken per round, as in the report, so that background load affects both servers alike. Returns None for
+    another figure, or if a server was not measured.
     """
-    mine, theirs = (
-        comparison.of(target.workload, name) for name in (target.server or comparison.servers[0].name, server)
-    )
-    if target.figure != "cpu_us" or mine is None or theirs is None:
+    mine = comparison.of(target.workload, target.server or comparison.servers[0].name)
+    theirs = comparison.of(target.workload, server)
+    if mine is None or theirs is None:
         return None
-    return median(comparison.cpu_ratios(mine, theirs) or [0.0])
+    if target.figure == "cpu_us":
+        return median(comparison.cpu_ratios(mine, theirs) or [0.0])
+    if target.figure == "per_second":
+        return median(mine.throughput_ratios(theirs) or [0.0])
+    return None
 
 
 def _compare_to_limit(target: Target, measured: float | None, baseline: str) -> Verdict:

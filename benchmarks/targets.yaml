@@ -9,8 +9,8 @@
 #   For idle nodes in `holdfast-bench run` (workload: rest): busiest_ms, the busiest node's CPU milliseconds per second.
 # server: the server to judge, by default the first.
 # at_most, at_least: a number.
-# beside: alternatively, the maximum ratio to another server in the same run. The first listed server that was
-#   measured, with at most one failure per 100 operations, is the baseline; the output names it.
+# beside: alternatively, the maximum ratio to another server in the same run, or the minimum for a throughput. The first
+#   listed server that was measured, with at most one failure per 100 operations, is the baseline; the output names it.
 # beside_workload: the limit applies to the ratio to another workload.
 # headline: the tables that open RESULTS.md have this target.
 # suite: fleet restricts the target to `holdfast-bench fleet`.
@@ -35,6 +35,12 @@
 - {suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.8.0: 1}}
 - {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.8.0: 1}}
 - {suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.8.0: 1}}
+- {suite: fleet, name: throughput of one sequential writer at the leader, workload: writers-1, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
+- {suite: fleet, name: throughput of four sequential writers at the leader, workload: writers-4, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
+- {suite: fleet, name: throughput of ten sequential writers at the leader, workload: writers-10, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
+- {suite: fleet, name: throughput of one sequential writer at a follower, workload: writers-1-follower, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
+- {suite: fleet, name: throughput of four sequential writers at a follower, workload: writers-4-follower, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
+- {suite: fleet, name: throughput of ten sequential writers at a follower, workload: writers-10-follower, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
 
 # Stability.
 - {name: duration of the cold start, workload: cold-start, figure: seconds, beside: {vault: 0.4}}

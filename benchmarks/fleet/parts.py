@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from holdfast.benchmarks.fleet.population import TARGET_SIZE
-from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, KEY_WORKLOADS, WORKLOADS
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, KEY_WORKLOADS, WORKLOADS, WRITER_WORKLOADS
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.results_page import HEADLINE
 from holdfast.benchmarks.workloads.contract import SECRETS
@@ -82,7 +82,8 @@ _SIZING = Part(
 )
 _RELEASE = Part(
     f"A comparison with {RELEASE}",
-    {"get-fleet": ("holdfast", "workers", "older-workers"), "get-new-tls": ("holdfast",), "put": ("holdfast",)},
+    {"get-fleet": ("holdfast", "workers", "older-workers"), "get-new-tls": ("holdfast",), "put": ("holdfast",)}
+    | {workload.name: ("holdfast",) for workload in WRITER_WORKLOADS},
     size=_TENTH,
     servers=("holdfast", f"holdfast@{RELEASE}"),
     workers=2,

@@ -95,6 +95,14 @@ def _to_all_nodes(fleet: Fleet, _plan: Plan, in_flight: int) -> Sequence[Connect
     return fleet.cluster.connect_everywhere(in_flight)
 
 
+def _to_follower(fleet: Fleet, _plan: Plan, in_flight: int) -> Sequence[Connection]:
+    leader = fleet.cluster.find_leader()
+    followers = [address for address in fleet.cluster.addresses if address != leader]
+    if not followers:
+        raise ServerError(f"{fleet.cluster.name} has no follower: start at least two nodes")
+    return fleet.cluster.connect_to(followers[:1], in_flight)
+
+
 def _over_http2(fleet: Fleet, plan: Plan, _in_flight: int) -> Sequence[Connection]:
     return fleet.cluster.connect_http2(plan.connections)
 
@@ -374,7 +382,20 @@ KEY_WORKLOADS = (
 )
 """These have a long setup, and run only in the parts that name them."""
 
-WORKLOADS = {workload.name: workload for workload in (*_WORKLOADS, *_PLUGIN_WORKLOADS, *KEY_WORKLOADS)}
+WRITER_WORKLOADS = tuple(
+    FleetWorkload(
+        f"writers-{writers}{suffix}",
+        f"sequential writers {place}: {writers}",
+        _closed_loop(_writes, connect, in_flight_max=writers),
+    )
+    for suffix, place, connect in (("", "at the leader", _to_leader), ("-follower", "at a follower", _to_follower))
+    for writers in (1, 4, 10)
+)
+"""Each writer waits for its response, as Terraform does, so any delay in a node lowers the throughput."""
+
+WORKLOADS = {
+    workload.name: workload for workload in (*_WORKLOADS, *_PLUGIN_WORKLOADS, *KEY_WORKLOADS, *WRITER_WORKLOADS)
+}
 
 PLUGIN_SERVERS = {workload.name: workload.kinds for workload in _PLUGIN_WORKLOADS}
 """The workloads that need a binary plugin, and that join `DEFAULT_SERVERS` if one is given."""

@@ -49,6 +49,14 @@ def test_cpu_times_are_compared_round_by_round() -> None:
     assert verdict.measured == pytest.approx(0.25)
 
 
+@pytest.mark.parametrize(("wall_s", "reached"), [(0.5, True), (1.04, True), (1.1, False)])
+def test_ratio_of_throughput_is_a_minimum(wall_s: float, reached: bool) -> None:
+    target = Target("writers", "put", "per_second", beside={"holdfast@old": 0.95})
+    mine = Series("put", "holdfast", [Round(LoadResult(100, 100, {}, wall_s, 0.01, Histogram()), 1.0, 50.0)])
+    (verdict,) = evaluate([target], comparison(mine, series("put", "holdfast@old", 1)))
+    assert (verdict.limit, verdict.measured, verdict.reached) == ("at least 0.95", pytest.approx(1 / wall_s), reached)
+
+
 def test_unmeasured_target_has_no_verdict() -> None:
     (verdict,) = evaluate([BESIDE], comparison(series("get", "holdfast", 1)))
     assert verdict.measured is None
