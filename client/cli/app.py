@@ -5,6 +5,7 @@ Commands reach the outside world only through an `App`, so that tests can substi
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.differences import Difference
+from holdfast.client.cli.input import split_base64
 from holdfast.client.cli.input.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
 from holdfast.client.cli.input.text import decode_document, decoded, input_line
 from holdfast.client.cli.output.errors import (
@@ -204,7 +206,13 @@ class App(Target):
     def _print_warning(self, warning: str) -> None:
         """Print a warning from the cluster. In JSON and YAML it is part of the response instead."""
         if self.format is Format.TABLE:
-            self.caution(warning)
+            self.caution(self.redact(warning))
+
+    def redact(self, warning: str) -> str:
+        """Return a cluster's warning without the `secret_keys`, which it may list as unknown parameters."""
+        for key in self.secret_keys:
+            warning = re.sub(rf"(?<![^\s\[]){re.escape(key)}(?![^\s\]])", "(redacted)", warning)
+        return warning
 
     @property
     def interactive(self) -> bool:
@@ -215,6 +223,12 @@ class App(Target):
         """Parse data arguments, and warn about secrets that are visible on the command line."""
         overrides = self.follows(Difference.REPEATED_KEYS)
         parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format, files_override=overrides)
+        if parsed.secret_keys:
+            from holdfast.client.cli.doubtful import report_doubtful
+
+            self.secret_keys.extend(parsed.secret_keys)
+            problem = "the shell seems to have split a base64 value at a line break, so only its first line is used"
+            report_doubtful(self, problem, split_base64.ADVICE)
         for note in parsed.notes:
             self.caution(note)
         if parsed.marked:

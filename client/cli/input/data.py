@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.client.cli.data_files import format_of, parse_file
+from holdfast.client.cli.input.split_base64 import ADVICE, find_later_lines
 from holdfast.client.cli.input.text import MARK, decode_document, decoded
 from holdfast.client.local_errors import LocalError
 
@@ -31,12 +32,14 @@ class ParsedData:
     exposed: keys that look secret and whose values were on the command line.
     marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
     notes: how values in files were interpreted, such as which keys had references.
+    secret_keys: keys that are the last line of a base64 value that the shell has split. They must not be printed.
     """
 
     fields: dict[str, Any] = field(repr=False)
     exposed: tuple[str, ...] = ()
     marked: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    secret_keys: tuple[str, ...] = field(default=(), repr=False)
 
 
 def parse_data(
@@ -59,6 +62,8 @@ def parse_data(
     marked: list[str] = []
     notes: list[str] = []
     repeated: dict[str, list[Any]] = {}
+    later_lines = find_later_lines(arguments)
+    secret_keys = tuple(line.rstrip("=") for line in later_lines)
 
     def add_file(more: dict[str, Any]) -> None:
         for key in more if files_override else ():
@@ -75,6 +80,9 @@ def parse_data(
             add_file(parse_file(text, file_format or format_of(name), name, notes.append))
         else:
             key, equals, value = argument.partition("=")
+            if not equals and argument in later_lines:
+                problem = "invalid data argument: the shell seems to have split a base64 value at its line breaks"
+                raise LocalError(f"{problem}, so {ADVICE}.", field="data")
             if not equals or not key:
                 raise LocalError("invalid data argument. Use key=value, key=@file, key=- or @file.json.", field="data")
             literal, text = _value(key, value, read_input)
@@ -87,7 +95,8 @@ def parse_data(
                 repeated[key] = earlier if isinstance(earlier, list) else [earlier]
             repeated.setdefault(key, []).append(text)
     _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
-    return ParsedData(fields, tuple(dict.fromkeys(exposed)), tuple(marked), tuple(notes))
+    printable = tuple(key for key in dict.fromkeys(exposed) if key not in secret_keys)
+    return ParsedData(fields, exposed=printable, marked=tuple(marked), notes=tuple(notes), secret_keys=secret_keys)
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:
