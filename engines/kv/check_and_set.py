@@ -32,8 +32,8 @@ def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: b
         if required or (secret is not None and secret.cas_required):
             raise InvalidArgument(
                 "check-and-set parameter required for this call: this secret or its mount requires check-and-set,"
-                " so send options.cas with the current version",
+                " so give the current version: -cas=N in a kv command, or options.cas in the API",
                 field="options.cas",
             )
     elif cas != (0 if secret is None else secret.current):
-        raise Conflict("options.cas is not the current version: read the secret again and retry")
+        raise Conflict("the check-and-set version is not the current version: read the secret again and retry")
