@@ -236,7 +236,7 @@ class Demo:
         print(f"\n$ holdfast {shlex.join(arguments)}", flush=True)
         environment = {**os.environ, "HOLDFAST_CONTEXT": "", **_exports(self.environment_file)}
         result = subprocess.run(  # noqa: S603
-            [sys.executable, "-m", "holdfast.client.cli.main", *arguments], env=environment, check=False
+            [sys.executable, "-P", "-m", "holdfast.client.cli.main", *arguments], env=environment, check=False
         )
         return result.returncode == 0
 

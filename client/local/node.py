@@ -37,9 +37,10 @@ class PortTaken(LocalClusterError):
 def daemon_command() -> list[str]:
     """Return the command that runs `holdfastd` with the current interpreter.
 
-    The module is named as a string, because the client must not import the server.
+    The module is named as a string, because the client must not import the server. `-P` keeps the current directory
+    off the import path. It is joined to `-m`, because callers rely on the positions of the three arguments.
     """
-    return [sys.executable, "-m", "holdfast.server.main"]
+    return [sys.executable, "-Pm", "holdfast.server.main"]
 
 
 def free_ports(count: int) -> list[int]:
@@ -74,7 +75,11 @@ for sys.argv[1:] in json.load(sys.stdin):
 def _run_daemon(*commands: Sequence[str]) -> None:
     """Run short-lived `holdfastd` commands in a single process, because startup dominates their run time."""
     result = subprocess.run(  # noqa: S603
-        [sys.executable, "-c", _EACH_COMMAND], input=json.dumps(commands), capture_output=True, text=True, check=False
+        [sys.executable, "-P", "-c", _EACH_COMMAND],
+        input=json.dumps(commands),
+        capture_output=True,
+        text=True,
+        check=False,
     )
     if result.returncode != 0:
         raise LocalClusterError(f"holdfastd {commands[0][0]} failed: {result.stderr.strip()}")
