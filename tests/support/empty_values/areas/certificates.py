@@ -87,8 +87,8 @@ def pki_issuance(_: Surroundings) -> Area:
             Step(f"{folder}/sign-verbatim/web", {"csr": csr}),
         ]
     steps += [Step(f"pki/{folder}/sign-intermediate", intermediate) for folder in ("root", "issuer/root")]
-    stranger = write("pki/sign/web", csr=request("other.test"), common_name="other.test").denied("another domain")
-    return Area((*_PKI, role), (*(Scenario((step,)) for step in steps), Scenario((), (stranger,))))
+    denied_step = write("pki/sign/web", csr=request("other.test"), common_name="other.test").denied("another domain")
+    return Area((*_PKI, role), (*(Scenario((step,)) for step in steps), Scenario((), (denied_step,))))
 
 
 def pki_authorities(_: Surroundings) -> Area:
@@ -222,7 +222,7 @@ def ssh(_: Surroundings) -> Area:
     networks = {"cidr_list": "10.0.0.0/8", "exclude_cidr_list": "10.1.0.0/16"}
     otp = write(users.path, key_type="otp", default_user="ada", allowed_users="ada", **networks)
     password = Step("ssh/creds/web$n", {"ip": "10.0.0.1"}).fixed()
-    strangers = (
+    denied_steps = (
         password.denied("another network", ip="192.0.2.1"),
         password.denied("an excluded network", ip="10.1.0.1"),
         password.denied("another user", username="root"),
@@ -240,9 +240,9 @@ def ssh(_: Surroundings) -> Area:
             Scenario((users.fixed(), sign.sending(**own).varied())),
             Scenario((hosts.fixed(), host.varied())),
             Scenario((users.fixed(), write("ssh/issue/web$n", key_type="ed25519", **own))),
-            Scenario((otp.only("allowed_users", "default_user", *networks),), (password, *strangers)),
-            Scenario((otp.fixed(), *anywhere), strangers[:1]),
-            Scenario((otp.fixed(), password), (strangers[0].varied(), write("ssh/lookup", ip="10.0.0.1"), verify)),
+            Scenario((otp.only("allowed_users", "default_user", *networks),), (password, *denied_steps)),
+            Scenario((otp.fixed(), *anywhere), denied_steps[:1]),
+            Scenario((otp.fixed(), password), (denied_steps[0].varied(), write("ssh/lookup", ip="10.0.0.1"), verify)),
             *(
                 Scenario(
                     (*own_mount, Step(f"ssh$n/{route}", body)), (survives(read("ssh$n/config/ca")),), in_vault=False

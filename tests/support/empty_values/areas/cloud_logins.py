@@ -40,13 +40,13 @@ def aws_iam(surroundings: Surroundings) -> Area:
     client = write("auth/aws/config/client", **cloud.config(), max_retries=0)
     binding = {"bound_iam_principal_arn": [principals["web"].arn], "resolve_aws_unique_ids": False}
     role = write("auth/aws/role/web$n", auth_type="iam", **binding, **TOKEN_LIMITS)
-    stranger = present("other").denied("another user")
+    denied_step = present("other").denied("another user")
     needs_header = at(client, "auth/aws$n/config/client").sending(iam_server_id_header_value="vault.example.test")
     return Area(
         (APP_POLICY, mount("auth/aws"), client),
         (
-            Scenario((role,), logins(present("web"), stranger)),
-            Scenario((role.fixed(),), (present("web").varied(), stranger.varied())),
+            Scenario((role,), logins(present("web"), denied_step)),
+            Scenario((role.fixed(),), (present("web").varied(), denied_step.varied())),
             Scenario(
                 (mount("auth/aws$n"), needs_header, at(role, "auth/aws$n/role/web$n").fixed()),
                 (present("web", "auth/aws$n").denied("without the header"),),
@@ -137,7 +137,7 @@ def gcp(surroundings: Surroundings) -> Area:
     path = "auth/gcp/role/web"
     iam = write(path, type="iam", bound_service_accounts=[web], max_jwt_exp=3600, allow_gce_inference=False)
     gce = write(path, type="gce", bound_projects=["shop"])
-    strangers = (
+    denied_steps = (
         present_account(other).denied("another account"),
         present_account(web, 90_000).denied("a long lifetime"),
         replace(machine.denied("a machine"), outcome=Outcome.DIFFERS),
@@ -158,8 +158,8 @@ def gcp(surroundings: Surroundings) -> Area:
     return Area(
         (APP_POLICY, mount("auth/gcp"), write("auth/gcp/config", **config)),
         (
-            Scenario((iam.sending(**TOKEN_LIMITS),), logins(present_account(web), *strangers)),
-            Scenario((iam.fixed(),), (present_account(web).varied(), strangers[0].varied())),
+            Scenario((iam.sending(**TOKEN_LIMITS),), logins(present_account(web), *denied_steps)),
+            Scenario((iam.fixed(),), (present_account(web).varied(), denied_steps[0].varied())),
             Scenario((gce.only("type"),), (machine,)),
             *_each_binding(gce, machine, wrong_values),
             *_each_binding(gce, machine, older_names, in_vault=False),
@@ -167,7 +167,7 @@ def gcp(surroundings: Surroundings) -> Area:
             *_each_binding(in_zone, machine, {"bound_instance_groups": ["other"]}),
             *_each_binding(in_zone, machine, {"bound_instance_group": ["other"]}, in_vault=False),
             Scenario((labeled, write(f"{path}/labels", add=["a:b"], remove=["c"])), (machine.denied("a label"),)),
-            Scenario((iam.fixed(), write(f"{path}/service-accounts", add=[web], remove=[other])), strangers[:1]),
+            Scenario((iam.fixed(), write(f"{path}/service-accounts", add=[web], remove=[other])), denied_steps[:1]),
         ),
     )
 
@@ -192,7 +192,7 @@ def azure(surroundings: Surroundings) -> Area:
     application = {"client_id": "holdfast", "client_secret": "secret"}
     config = write("auth/azure$n/config", tenant_id=_TENANT, resource="app", **endpoints, **application)
     role = write("auth/azure$n/role/web", bound_service_principal_ids=["web"], bound_resource_groups=["shop"])
-    strangers = (
+    denied_steps = (
         present(oid="other").denied("another identity"),
         present(aud="other").denied("another audience"),
         present("other").denied("another tenant"),
@@ -204,8 +204,8 @@ def azure(surroundings: Surroundings) -> Area:
     return Area(
         (APP_POLICY,),
         (
-            Scenario((mount("auth/azure$n"), config, restricted), logins(present(), *strangers), in_vault=False),
-            Scenario((*configured, role.fixed()), (present().varied(), strangers[0].varied()), in_vault=False),
+            Scenario((mount("auth/azure$n"), config, restricted), logins(present(), *denied_steps), in_vault=False),
+            Scenario((*configured, role.fixed()), (present().varied(), denied_steps[0].varied()), in_vault=False),
             *_each_binding(role, present(), wrong_values, in_vault=False, after=configured),
         ),
     )

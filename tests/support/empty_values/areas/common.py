@@ -49,9 +49,9 @@ class Surroundings:
         return Path(self.stack.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-test-")))
 
 
-def logins(member: Step, *strangers: Step) -> tuple[Step, ...]:
+def logins(member: Step, *denied_steps: Step) -> tuple[Step, ...]:
     """Return the probes of an auth method: one who may log in, but only from inside, and those who may not."""
-    return member, member.from_outside(), *strangers
+    return member, member.from_outside(), *denied_steps
 
 
 @cache

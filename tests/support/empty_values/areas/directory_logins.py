@@ -36,9 +36,9 @@ def ldap(surroundings: Surroundings) -> Area:
     config = write("auth/ldap$n/config", **_start_directory(surroundings), **TOKEN_LIMITS)
     unused_group = write("auth/ldap$n/groups/ops", policies=["ops"]).fixed()
     member = login("auth/ldap$n/login/ada", password=slapd.PASSWORDS["ada"]).fixed()
-    stranger = at(member, "auth/ldap$n/login/bob").denied("filtered out", password=slapd.PASSWORDS["bob"])
+    denied_step = at(member, "auth/ldap$n/login/bob").denied("filtered out", password=slapd.PASSWORDS["bob"])
     guess = member.denied("another password", password="guessed")
-    probes = logins(member, stranger, member.denied("no password", password=""))
+    probes = logins(member, denied_step, member.denied("no password", password=""))
     configured = (mount("auth/ldap$n"), config.fixed(), unused_group)
     return Area(
         (APP_POLICY,),
@@ -83,7 +83,7 @@ def kerberos(surroundings: Surroundings) -> Area:
         return f"Negotiate {b64encode(token_for(kdc.SERVICE)).decode()}"
 
     member = login("auth/kerberos$n/login", authorization=present_ticket).fixed()
-    stranger = login(member.path).denied("no ticket", authorization="Negotiate YQ==")
+    denied_step = login(member.path).denied("no ticket", authorization="Negotiate YQ==")
     enable = mount("auth/kerberos$n")
     writes = (enable, config, directory, group, unused_group)
     return Area(
@@ -91,7 +91,7 @@ def kerberos(surroundings: Surroundings) -> Area:
         (
             Scenario(writes, (member,), in_vault=False),
             Scenario((enable, config.sending(**TOKEN_LIMITS).only(*TOKEN_LIMITS)), (member,), in_vault=False),
-            Scenario((enable, config.fixed()), (stranger,), in_vault=False),
+            Scenario((enable, config.fixed()), (denied_step,), in_vault=False),
         ),
     )
 

@@ -95,7 +95,7 @@ def database(surroundings: Surroundings) -> Area:
         "database/config/main$n", server.config | {"allowed_roles": ["web$n"], "verify_connection": False}
     )
     role = write("database/roles/web$n", db_name="main$n", creation_statements=[postgres.CREATION], default_ttl="1h")
-    stranger = read("database/creds/other$n").denied("another role").fixed()
+    denied_step = read("database/creds/other$n").denied("another role").fixed()
     shared = at(connection, "database/config/main").sending(allowed_roles=["*"])
     static = write("database/static-roles/app", db_name="main", username="$user", rotation_period="24h")
     return Area(
@@ -106,7 +106,7 @@ def database(surroundings: Surroundings) -> Area:
             read("database/creds/first", saves={"user": "data.username"}),
         ),
         (
-            Scenario((connection.only("allowed_roles"), at(role, "database/roles/other$n").fixed()), (stranger,)),
+            Scenario((connection.only("allowed_roles"), at(role, "database/roles/other$n").fixed()), (denied_step,)),
             Scenario((role.sending(db_name="main", max_ttl="2h"),), (read("database/creds/web$n").fixed(),)),
             stored(static, in_vault=True),
         ),
@@ -171,15 +171,17 @@ def kubernetes_engine(surroundings: Surroundings) -> Area:
     by_name = role.sending(allowed_kubernetes_namespaces=["shop"])
     selector = {"allowed_kubernetes_namespace_selector": '{"matchLabels": {"team": "shop"}}'}
     token = Step("kubernetes/creds/web$n", {"kubernetes_namespace": "shop"}, inspect=_describe_account_token).fixed()
-    stranger = token.denied("another namespace", kubernetes_namespace="other")
+    denied_step = token.denied("another namespace", kubernetes_namespace="other")
     no_default = by_name.sending(token_default_audiences=[]).fixed()
     return Area(
         (mount("kubernetes"), config),
         (
-            Scenario((by_name,), (token, stranger), in_vault=False),
-            Scenario((role.sending(**selector).only(*selector),), (token, stranger), in_vault=False),
+            Scenario((by_name,), (token, denied_step), in_vault=False),
+            Scenario((role.sending(**selector).only(*selector),), (token, denied_step), in_vault=False),
             Scenario(
-                (no_default, token.sending(audiences=["app"], ttl="20m").varied()), (stranger.varied(),), in_vault=False
+                (no_default, token.sending(audiences=["app"], ttl="20m").varied()),
+                (denied_step.varied(),),
+                in_vault=False,
             ),
         ),
     )

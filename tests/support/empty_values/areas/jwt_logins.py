@@ -22,7 +22,7 @@ _BINDINGS = {
     "bound_subject": "web",
     "bound_claims": {"team": "shop", "env": ["test", "prod"]},
 }
-_STRANGERS: Mapping[str, Any] = {"aud": "other", "sub": "other", "team": "other", "env": "other"}
+_DENIED_CLAIMS: Mapping[str, Any] = {"aud": "other", "sub": "other", "team": "other", "env": "other"}
 
 
 def _claims(provider: Issuer) -> dict[str, Any]:
@@ -37,7 +37,7 @@ def jwt_method(surroundings: Surroundings) -> Area:
 
     def probes(path: str) -> tuple[Step, ...]:
         member = login(f"{path}/login", role="web$n", jwt=provider.token(**claims)).fixed()
-        changes = {**_STRANGERS, "iss": "other", "exp": claims["iat"] - 7200}
+        changes = {**_DENIED_CLAIMS, "iss": "other", "exp": claims["iat"] - 7200}
         tokens = {f"another {name}": provider.token(**claims | {name: value}) for name, value in changes.items()}
         for name in ("aud", "team"):
             tokens[f"no {name}"] = provider.token(**{key: value for key, value in claims.items() if key != name})
@@ -47,7 +47,7 @@ def jwt_method(surroundings: Surroundings) -> Area:
     keys = {"jwt_validation_pubkeys": [provider.pem()], "jwt_supported_algs": ["ES256"], "bound_issuer": provider.url}
     role = write("auth/jwt/role/web$n", role_type="jwt", **_BINDINGS, **TOKEN_LIMITS)
     own_mount = (mount("auth/jwt$n"), write("auth/jwt$n/config", **keys), at(role, "auth/jwt$n/role/web$n").fixed())
-    member, _, stranger, *_ = probes("auth/jwt")
+    member, _, denied_step, *_ = probes("auth/jwt")
     other_algorithm = own_mount[1].sending(jwt_supported_algs=["ES384"]).only("jwt_supported_algs")
     bearer = read("auth/token/lookup-self", token=provider.token(**claims)).denied("a JWT as a token").fixed()
     explain = write("auth/jwt/explain/web$n", jwt=provider.token(**claims))
@@ -55,7 +55,7 @@ def jwt_method(surroundings: Surroundings) -> Area:
         (APP_POLICY, mount("auth/jwt"), write("auth/jwt/config", **keys)),
         (
             Scenario((role,), probes("auth/jwt")),
-            Scenario((role.fixed(),), (member.varied(), stranger.varied())),
+            Scenario((role.fixed(),), (member.varied(), denied_step.varied())),
             Scenario(own_mount, probes("auth/jwt$n")),
             Scenario((own_mount[0], other_algorithm, own_mount[2]), (probes("auth/jwt$n")[0].denied("ES256"),)),
             Scenario((role.fixed(), write("auth/jwt/config/bearer", roles=[])), (bearer, explain), in_vault=False),
@@ -84,8 +84,8 @@ def oidc(surroundings: Surroundings) -> Area:
         return Step("auth/oidc$n/oidc/callback", body, method="GET", token="", after=(start,)).fixed()
 
     elsewhere = replace(start.denied("elsewhere", redirect_uri="https://other.example.test/"), outcome=Outcome.DIFFERS)
-    strangers = [finish(**{name: value}).denied(f"another {name}") for name, value in _STRANGERS.items()]
-    probes = (*logins(finish(), *strangers), elsewhere.fixed())
+    denied_steps = [finish(**{name: value}).denied(f"another {name}") for name, value in _DENIED_CLAIMS.items()]
+    probes = (*logins(finish(), *denied_steps), elsewhere.fixed())
     another_client = finish().denied("another client", client_nonce="other").varied()
     return Area(
         (APP_POLICY,),
@@ -123,10 +123,10 @@ def kubernetes(surroundings: Surroundings) -> Area:
     by_name = role.sending(bound_service_account_namespaces=["shop"])
     selector = {"bound_service_account_namespace_selector": '{"matchLabels": {"team": "shop"}}'}
     other_key = config.sending(pem_keys=[Issuer().pem()]).only("pem_keys")
-    strangers = [
+    denied_steps = [
         present(**{name: "other"}).denied(f"another {name}") for name in ("name", "namespace", "audience", "issuer")
     ]
-    probes = logins(present(), *strangers)
+    probes = logins(present(), *denied_steps)
     enable = mount("auth/kubernetes$n")
     return Area(
         (APP_POLICY,),
@@ -134,7 +134,7 @@ def kubernetes(surroundings: Surroundings) -> Area:
             Scenario((enable, config, by_name), probes),
             Scenario((enable, config.fixed(), role.sending(**selector).only(*selector)), probes),
             Scenario((enable, other_key, by_name.fixed()), (present().denied("another key"),)),
-            Scenario((enable, config.fixed(), by_name.fixed()), (present().varied(), strangers[0].varied())),
+            Scenario((enable, config.fixed(), by_name.fixed()), (present().varied(), denied_steps[0].varied())),
         ),
     )
 
@@ -143,12 +143,12 @@ def github(surroundings: Surroundings) -> Area:
     url = surroundings.stack.enter_context(stub_http_server(GitHub().answer, "application/json"))
     config = write("auth/github$n/config", organization="Acme", organization_id=7, base_url=f"{url}/", **TOKEN_LIMITS)
     member = login("auth/github$n/login", token="ghp_ada").fixed()
-    stranger = member.denied("another organization", token="ghp_eve")
+    denied_step = member.denied("another organization", token="ghp_eve")
     unused_team = write("auth/github$n/map/teams/ops", value="ops")
     unused_user = write("auth/github$n/map/users/eve", value="eve")
     return Area(
         (APP_POLICY,),
-        (Scenario((mount("auth/github$n"), config, unused_team, unused_user), logins(member, stranger.varied())),),
+        (Scenario((mount("auth/github$n"), config, unused_team, unused_user), logins(member, denied_step.varied())),),
     )
 
 

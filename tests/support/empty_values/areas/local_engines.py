@@ -194,17 +194,17 @@ def transform(_: Surroundings) -> Area:
         tokenization,
     )
     encode = Step("transform/encode/web$n", {"value": _CARD}, saves={"token": "data.encoded_value"})
-    stranger = at(encode, "transform/encode/other$n").denied("another role")
+    denied_step = at(encode, "transform/encode/other$n").denied("another role")
     uses = [write(f"transform/{route}/other$n", value="$token") for route in ("decode", "validate", "metadata")]
     uses += [write(f"transform/{route}/other$n", value=_CARD) for route in ("tokenized", "tokens")]
     uses.append(write("transform/decode/other$n/last", value="$token"))
     return Area(
         (mount("transform"),),
         (
-            *(Scenario((kind, role.fixed(), other_role), (stranger.fixed(),), in_vault=False) for kind in kinds),
+            *(Scenario((kind, role.fixed(), other_role), (denied_step.fixed(),), in_vault=False) for kind in kinds),
             Scenario(
                 (tokenization.fixed(), role, other_role, encode),
-                (stranger, *(step.denied("another role") for step in uses)),
+                (denied_step, *(step.denied("another role") for step in uses)),
                 in_vault=False,
             ),
             stored(write("transform/alphabet/abc$n", alphabet="abc")),

@@ -46,8 +46,8 @@ def approle(_: Surroundings) -> Area:
         f"{_ROLE}/secret-id", saves={"secret_id": "data.secret_id", "accessor": "data.secret_id_accessor"}
     ).fixed()
     member = login("auth/approle/login", role_id="$role_id", secret_id="$secret_id")
-    stranger = member.denied("another secret ID", secret_id="guessed")
-    probes = (member.fixed(), stranger.fixed(), replace(member.from_outside(), outcome=Outcome.DIFFERS))
+    denied_step = member.denied("another secret ID", secret_id="guessed")
+    probes = (member.fixed(), denied_step.fixed(), replace(member.from_outside(), outcome=Outcome.DIFFERS))
     lookup = Step(f"{_ROLE}/secret-id/lookup", {"secret_id": "$secret_id"}, inspect=_describe_secret_id).fixed()
     limits = {"secret_id_ttl": "1h", "secret_id_num_uses": 50}
     plain = write(_ROLE, token_policies=["app"]).fixed()
@@ -98,7 +98,7 @@ def approle(_: Surroundings) -> Area:
             restricted_secret("secret-id", token_bound_cidrs=NETWORK),
             restricted_secret("custom-secret-id", secret_id="chosen$n", cidr_list=NETWORK),
             restricted_secret("custom-secret-id", secret_id="chosen$n", token_bound_cidrs=NETWORK),
-            Scenario((many_uses, role_id, secret_id), (member, stranger, *lookups)),
+            Scenario((many_uses, role_id, secret_id), (member, denied_step, *lookups)),
             destroyed("secret-id", secret_id="$secret_id"),
             destroyed("secret-id-accessor", secret_id_accessor="$accessor"),
         ),
@@ -135,7 +135,7 @@ def cert(_: Surroundings) -> Area:
         certificate = authority.issue(name, unit=name, names=names, more=[extension])
         return Step("auth/cert/login", {"name": "web$n"}, token="", certificate=certificate).fixed()
 
-    member, stranger = present("web"), present("bad").denied("another certificate")
+    member, denied_step = present("web"), present("bad").denied("another certificate")
     role = write("auth/cert/certs/web$n", certificate=authority.pem)
     constraints = {
         "allowed_names": "web",
@@ -147,19 +147,19 @@ def cert(_: Surroundings) -> Area:
         "required_extensions": f"{_EXTENSION}:web",
     }
     restricted = role.sending(allowed_common_names=["web"], **TOKEN_LIMITS)
-    crl = write("auth/cert/crls/main$n", crl=authority.revoke(stranger.certificate))
+    crl = write("auth/cert/crls/main$n", crl=authority.revoke(denied_step.certificate))
     organization = role.sending(allowed_organizations=["Example"]).only("allowed_organizations")
     return Area(
         (APP_POLICY, mount("auth/cert")),
         (
-            Scenario((restricted,), logins(member, stranger)),
+            Scenario((restricted,), logins(member, denied_step)),
             *(
-                Scenario((role.sending(**{name: [value]}).only(name),), (member, stranger))
+                Scenario((role.sending(**{name: [value]}).only(name),), (member, denied_step))
                 for name, value in constraints.items()
             ),
-            Scenario((organization,), (stranger,), in_vault=False),
-            Scenario((restricted.fixed(),), (member.varied(), stranger.varied())),
-            Scenario((role.fixed(), crl), (member, stranger)),
+            Scenario((organization,), (denied_step,), in_vault=False),
+            Scenario((restricted.fixed(),), (member.varied(), denied_step.varied())),
+            Scenario((role.fixed(), crl), (member, denied_step)),
         ),
     )
 

@@ -107,9 +107,9 @@ async def test_cached_decision_does_not_let_a_doubtful_request_pass() -> None:
 async def test_rejection_is_audited_and_only_an_authorized_caller_learns_of_it() -> None:
     device = RecordingAuditDevice()
     node = await strict_node(audit=AuditBroker((device,)))
-    stranger = await node.token_by(CREATE, {"policies": ["default"]})
+    unauthorized = await node.token_by(CREATE, {"policies": ["default"]})
     with pytest.raises(PermissionDenied):
-        await node.ask("update", ACCESS_KEY, token=stranger)
+        await node.ask("update", ACCESS_KEY, token=unauthorized)
     device.entries.clear()
     with pytest.raises(InvalidArgument):
         await node.ask("update", ACCESS_KEY)
@@ -119,10 +119,10 @@ async def test_rejection_is_audited_and_only_an_authorized_caller_learns_of_it()
 async def test_only_a_doubtful_request_that_succeeds_is_logged_and_counted() -> None:
     measurements = Measurements()
     node = await CoreNode(measurements=measurements).bootstrap()
-    stranger = await node.token_by(CREATE, {"policies": ["default"]})
+    unauthorized = await node.token_by(CREATE, {"policies": ["default"]})
     with capture_logs() as log:
         with pytest.raises(PermissionDenied):
-            await node.ask("update", CREATE, token=stranger, has_final_slash=True)
+            await node.ask("update", CREATE, token=unauthorized, has_final_slash=True)
         await node.ask("update", "sys/mounts/secret/tune", {"description": "a"}, has_final_slash=True)
         await node.ask("update", CREATE, has_final_slash=True, id="7")
     assert measurements.doubtful_requests == {"final_slash": 1}

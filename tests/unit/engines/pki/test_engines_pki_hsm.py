@@ -352,10 +352,10 @@ async def test_anonymous_requests_and_idle_periods_hardly_use_the_hsm(softhsm):
 async def test_ocsp_flood_leaves_room_for_issuance(softhsm):
     async with open_site(softhsm) as site:
         root = await site.root
-        stranger = Party(root.subject, site.node.time)
+        unknown_ca = Party(root.subject, site.node.time)
         site.is_responding.clear()
         site.calls = 0
-        flood = [asyncio.create_task(query_ocsp(site.node, stranger.issue().certificate, root)) for _ in range(40)]
+        flood = [asyncio.create_task(query_ocsp(site.node, unknown_ca.issue().certificate, root)) for _ in range(40)]
         rejected = await next(asyncio.as_completed(flood))
         assert rejected.response_status is OCSPResponseStatus.TRY_LATER
         issuing = asyncio.create_task(issued(site.node))

@@ -56,17 +56,17 @@ def test_only_a_current_reader_gets_the_last_lines(
     async def check(site: Site) -> None:
         await site.enable_audit("first")
         reader = Reader(site)
-        stranger = Reader(site, await create_token(site))
+        unauthorized = Reader(site, await create_token(site))
         late = Reader(site, await create_token(site))
         await late.read()
         await reader.read()
-        stranger.after = reader.after
+        unauthorized.after = reader.after
         await begin_outage(site)
         log.error("the cause")
         page = await reader.read()
         assert page["is_last"]
         assert any("the cause" in line for line in page["lines"])
-        for denied in (stranger, Reader(site), reader):
+        for denied in (unauthorized, Reader(site), reader):
             with pytest.raises(error):
                 await denied.read()
         await asyncio.sleep(FINISH_S)
