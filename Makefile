@@ -253,7 +253,7 @@ bench-stalls: dev ## measure how long the most expensive requests block the even
 	@$(BIN)/python -m holdfast.benchmarks stalls
 
 # The tests' build is not optimized, which would add the same cost to both servers and so flatter the slower one.
-$(VENV)/bench-plugin: $(wildcard tests/plugins/*) | dev
+build/bench-plugin: $(wildcard tests/plugins/*) | dev
 	@PATH="$(abspath $(VENV))/go/bin:$$PATH" CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false -o "$(abspath $@)" .
 
 bench-isolation: dev ## outages, a noisy tenant, a rollout and overload, beside Vault (ISOLATION=more options)
@@ -262,20 +262,23 @@ bench-isolation: dev ## outages, a noisy tenant, a rollout and overload, beside 
 bench-sites: dev ## five nodes in three distant sites, beside Vault; needs root (SITES=more options)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks sites $(SITES)
 
-bench-fleet: PARTS = main
-bench-fleet: dev $(if $(filter other all,$(PARTS)),$(VENV)/bench-plugin) ## measure the headline figures beside Vault, and write benchmarks/RESULTS.md: about 17 minutes (PARTS=other parts, FLEET=more options)
-	@status=0; $(foreach part,$(PARTS),PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet \
-		--part $(part) $(if $(filter other all,$(part)),--plugin $(VENV)/bench-plugin) \
-		--json bench-reports/$(part).json --write benchmarks/MEASUREMENTS.md $(FLEET) || status=1;) \
-		$(MAKE) -s bench-summary && exit $$status
+bench-results: dev $(if $(SECTIONS),$(if $(filter requests,$(SECTIONS)),build/bench-plugin),build/bench-plugin) ## run every published benchmark on an idle machine, and write the pages: about 40 minutes (root; SECTIONS="main release" runs only those; TRIAL=1 only tries them)
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks publish $(if $(TRIAL),--trial) $(SECTIONS)
 
-bench-summary: dev ## generate benchmarks/RESULTS.md from benchmarks/MEASUREMENTS.md
-	@$(BIN)/python -m holdfast.benchmarks summary benchmarks/MEASUREMENTS.md --write benchmarks/RESULTS.md
+bench-summary: dev ## generate the benchmark pages again from the saved results, without measuring
+	@$(BIN)/python -m holdfast.benchmarks publish --pages-only
 
-bench-release: dev ## compare CPU time and memory with the last release: about 8 minutes (FLEET=more options)
+bench-fleet: dev $(if $(filter requests other all,$(PARTS)),build/bench-plugin) ## measure and publish only the headline figures; with PARTS=other parts or FLEET=more options, only print the results
+ifeq ($(PARTS)$(FLEET),)
+	@$(MAKE) -s -o dev bench-results SECTIONS=main
+else
+	@status=0; $(foreach part,$(or $(PARTS),main),PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet \
+		--part $(part) $(if $(filter requests other all,$(part)),--plugin build/bench-plugin) \
+		--json bench-reports/$(part).json $(FLEET) || status=1;) exit $$status
+endif
+
+bench-release: dev ## compare CPU time, memory and sequential writers with the last release: about 5 minutes (FLEET=more options)
 	@$(BIN)/python -m holdfast.benchmarks fleet --part release --json bench-reports/release.json $(FLEET)
-
-bench-results: bench-fleet ## the same as bench-fleet
 
 ##@ Generated and stress tests, with their [variables]. SEEDS=17:17 repeats seed 17
 

@@ -18,6 +18,7 @@ from holdfast.benchmarks.footprint import footprint
 from holdfast.benchmarks.isolation.command import isolation
 from holdfast.benchmarks.notifications import notifications
 from holdfast.benchmarks.overload import overload
+from holdfast.benchmarks.publish.command import publish
 from holdfast.benchmarks.removal import removal
 from holdfast.benchmarks.replay.command import replay
 from holdfast.benchmarks.replication import replication
@@ -38,6 +39,7 @@ def main() -> None:
     \b
     Examples:
       holdfast-bench fleet
+      holdfast-bench publish
       holdfast-bench sites
       holdfast-bench run
       holdfast-bench run get put --server holdfast --server holdfast@HEAD~1
@@ -67,6 +69,7 @@ main.add_command(calls)
 main.add_command(scale)
 main.add_command(footprint)
 main.add_command(browse)
+main.add_command(publish)
 main.add_command(results)
 main.add_command(summary)
 main.add_command(requests)

@@ -18,6 +18,8 @@ from typing import Any
 
 import click
 
+from holdfast.benchmarks import figures
+from holdfast.benchmarks.figures import Row, figures_option
 from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import cpu_s, family, own_cpu_s
 from holdfast.benchmarks.run import run
@@ -25,7 +27,8 @@ from holdfast.client import Client, errors
 from holdfast.client.local import LocalCluster
 
 QUERY_TARGET_S = 1.0
-"""The target for a filtered query over a million entries."""
+TARGET_ENTRIES = 1_000_000
+"""A filtered query over this many entries must end within this time."""
 
 READ_TARGET = 1.05
 """The target for a read's CPU time, relative to a commit without audit search."""
@@ -38,14 +41,17 @@ _SEARCH = "sys/audit-search"
 
 
 @click.command("audit-search")
-@click.option("--entries", default=1_000_000, show_default=True, help="The number of audit entries on all nodes.")
+@click.option("--entries", default=TARGET_ENTRIES, show_default=True, help="The number of audit entries on all nodes.")
 @click.option("--nodes", default=3, show_default=True, type=click.IntRange(1), help="The number of nodes.")
 @click.option("--rounds", default=5, show_default=True, type=click.IntRange(1), help="The number of rounds.")
 @click.option(
     "--baseline", metavar="COMMIT", help="Also compare a read's CPU time with this commit, which lacks search."
 )
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
-def audit_search(entries: int, nodes: int, rounds: int, baseline: str | None, directory: Path | None) -> None:
+@figures_option
+def audit_search(
+    *, entries: int, nodes: int, rounds: int, baseline: str | None, directory: Path | None, figures_file: Path | None
+) -> None:
     """Measure audit search: the time of queries, and the CPU time of reads with and without searches.
 
     Example: holdfast-bench audit-search --entries 100000
@@ -67,12 +73,15 @@ def audit_search(entries: int, nodes: int, rounds: int, baseline: str | None, di
             tokens = _prepare(root, folder)
             _fill_log(cluster, tokens, entries)
             size = sum(file.stat().st_size for file in Path(folder).glob("audit-*"))
-            click.echo(f"{entries:,} entries on {nodes} nodes, {size / 2**20:,.0f} MiB; medians of {rounds} rounds\n")
-            click.echo(f"{'query':<34}{'matches':>9}{'seconds':>9}{'CPU s':>7}  target {QUERY_TARGET_S:.0f} s")
+            rows = [Row(f"the size of {entries:,} entries on {nodes} nodes", "", f"{size / 2**20:,.0f} MiB")]
             for name, (is_filtered, query) in _queries(tokens[0]["accessor"]).items():
-                click.echo(f"{name:<34}{_measure_query(root, query, pids, rounds, is_filtered=is_filtered)}")
+                value, seconds = _measure_query(root, query, pids, rounds)
+                target = f"{QUERY_TARGET_S:g} s for {TARGET_ENTRIES:,} entries" if is_filtered else ""
+                rows.append(Row(f"audit search: {name}", target, value, is_met=_judge(seconds, entries)))
             with cluster.client(address, token=tokens[0]["client_token"]) as reader:
-                click.echo("\n" + _measure_reads(root, reader, pids, rounds))
+                rows.append(_measure_reads(root, reader, pids, rounds))
+    figures.save({figures.MEASURED: rows}, figures_file)
+    click.echo(f"Medians of {rounds} rounds.\n\n{figures.markdown({figures.MEASURED: rows})}")
     if baseline:
         click.echo(f"\nCPU time of an audited read; the target is at most {READ_TARGET} times that of {baseline}:")
         specs = "holdfast", f"holdfast@{baseline}"
@@ -129,10 +138,19 @@ def _fill_log(cluster: LocalCluster, tokens: Sequence[Mapping[str, Any]], entrie
                     client.kv.get("another/secret")
 
 
+def _judge(seconds: float | None, entries: int) -> bool | None:
+    """Return whether a query met the target. A fast query of a smaller log proves nothing."""
+    if seconds is None:
+        return None
+    if seconds > QUERY_TARGET_S:
+        return False
+    return True if entries >= TARGET_ENTRIES else None
+
+
 def _measure_query(
-    root: Client, query: Mapping[str, Any], pids: Sequence[int], rounds: int, *, is_filtered: bool
-) -> str:
-    """Return the columns of one query. The CPU time is that of all nodes and their scanner processes."""
+    root: Client, query: Mapping[str, Any], pids: Sequence[int], rounds: int
+) -> tuple[str, float | None]:
+    """Return a query's figures, and its seconds if it was complete. The CPU time includes the scanner processes."""
     wall_s, used_s, result = [], [], dict[str, Any]()
     for _ in range(rounds):
         began, cpu_before_s = time.monotonic(), cpu_s(pids) + _exited_children_s(pids)
@@ -140,13 +158,13 @@ def _measure_query(
         wall_s.append(time.monotonic() - began)
         used_s.append(cpu_s(pids) + _exited_children_s(pids) - cpu_before_s)
         if gaps := [gap["message"] for gap in result["gaps"] if gap["reason"] != "not_enabled"]:
-            return f"not measured: {gaps[0]}"
-    matches, seconds = result["total"] or len(result["entries"]), statistics.median(wall_s)
-    verdict = ("met" if seconds <= QUERY_TARGET_S else "MISSED") if is_filtered else "-"
-    return f"{matches:>9,}{seconds:>9.2f}{statistics.median(used_s):>7.2f}  {verdict}"
+            return f"incomplete: {gaps[0]}", None
+    matches = result["total"] or len(result["entries"])
+    seconds = statistics.median(wall_s)
+    return f"{seconds:.2f} s, {statistics.median(used_s):.2f} s of CPU time, {matches:,} matches", seconds
 
 
-def _measure_reads(root: Client, reader: Client, pids: Sequence[int], rounds: int) -> str:
+def _measure_reads(root: Client, reader: Client, pids: Sequence[int], rounds: int) -> Row:
     """Compare the nodes' CPU time per read in alternating rounds. The scanner processes' own time is excluded."""
     processes = family(pids)  # no scanner is running now
 
@@ -162,9 +180,8 @@ def _measure_reads(root: Client, reader: Client, pids: Sequence[int], rounds: in
         with _searching(root):
             during.append(read_us())
     alone_us, during_us = statistics.median(alone), statistics.median(during)
-    return (
-        f"CPU time of a sequential read: {alone_us:.0f} µs without searches, {during_us:.0f} µs during continuous scans"
-    )
+    measure = "CPU time of a sequential read: without searches; during continuous scans, µs"
+    return Row(measure, "", f"{alone_us:.0f}; {during_us:.0f}")
 
 
 @contextlib.contextmanager

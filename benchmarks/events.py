@@ -22,8 +22,8 @@ from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import WebSocketException
 
 from holdfast.benchmarks import results_page
+from holdfast.benchmarks.figures import Row
 from holdfast.benchmarks.fleet.cluster import KEY_EXCHANGE, HttpCluster, build_request
-from holdfast.benchmarks.isolation.cases import Row
 from holdfast.benchmarks.processes import anonymous_mib, cpu_s, others_cpu_s
 from holdfast.benchmarks.runner import open_runner, timed
 from holdfast.benchmarks.servers.contract import ServerError

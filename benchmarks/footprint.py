@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Mapping
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
@@ -12,11 +11,13 @@ from pathlib import Path
 
 import click
 
-from holdfast.benchmarks import results_page
+from holdfast.benchmarks import report, results_page
+from holdfast.benchmarks.figures import Figures, Row, figures_option, save
 from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.fleet.population import Fleet, Identities, sign_identities
 from holdfast.benchmarks.fleet.workloads import CHANGES
 from holdfast.benchmarks.load import LoadResult, run_open_loop
+from holdfast.benchmarks.machine import Machine
 from holdfast.benchmarks.processes import others_cpu_s, own_cpu_s, peak_resident_mib, resident_mib
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.runner import Runner, open_runner, timed
@@ -43,7 +44,8 @@ _SETTLING_SHARE = 1 / 3
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     help="Also replace the figures in this page, which is the manual's page on sizing.",
 )
-def footprint(*, seconds: float, page: Path | None) -> None:
+@figures_option
+def footprint(*, seconds: float, page: Path | None, figures_file: Path | None) -> None:
     """Measure what one node and three nodes need for a small team: memory, CPU time and disk space.
 
     It takes under three minutes. Example: holdfast-bench footprint --write docs/operations/sizing.md
@@ -57,16 +59,24 @@ def footprint(*, seconds: float, page: Path | None) -> None:
         columns = {name: _measure(run, nodes, identities, seconds) for name, nodes in _CLUSTERS.items()}
         other_cores = max(0.0, others_cpu_s() - others_before_s) / (time.monotonic() - began_s)
         machine = replace(run.describe_machine(), other_cores=other_cores)
-    conditions = (
-        f"Measured on {run.began[:10]} at commit {run.commit[:12]}, with {_SIZE.secrets:,} secrets,"
-        f" {_SIZE.policies} policies and {_SIZE.tokens:,} tokens, for {seconds:g} s at each rate.\n"
-        f"The nodes and the load generator shared {machine.cores} cores ({machine.cpu})."
-    )
-    paragraphs = [results_page.BUSY if machine.shared else "", _tabulate(columns), conditions]
-    text = "\n\n".join(filter(None, paragraphs))
+    table = {name: [Row(measure, "", value) for measure, value in column.items()] for name, column in columns.items()}
+    save(table, figures_file)
+    text = markdown(table, f"footprint --seconds {seconds:g}", run.began, run.commit, machine)
     click.echo(text)
     if page:
         page.write_text(MARKED.sub(lambda _: f"\n{text}\n", page.read_text(encoding="utf-8")), encoding="utf-8")
+
+
+def markdown(table: Figures, command: str, began: str, commit: str, machine: Machine) -> str:
+    """Return the figures and their conditions, for the page on sizing."""
+    rows = ([row[0].measure, *(cell.value for cell in row)] for row in zip(*table.values(), strict=True))
+    conditions = (
+        f"Measured by `holdfast-bench {command}` on {began[:10]} at commit {report.format_commit(commit)}, with"
+        f" {_SIZE.secrets:,} secrets, {_SIZE.policies} policies and {_SIZE.tokens:,} tokens.\n"
+        f"The nodes and the load generator shared {machine.cores} cores ({machine.cpu})."
+    )
+    warning = results_page.BUSY if machine.shared else ""
+    return "\n\n".join(filter(None, [warning, results_page.format_table(["measured", *table], rows), conditions]))
 
 
 def _measure(run: Runner, nodes: int, identities: Identities, seconds: float) -> dict[str, str]:
@@ -122,9 +132,3 @@ def _measure_audit_log(fleet: Fleet, started: StartedHoldfast) -> str:
 def _require_success(result: LoadResult) -> None:
     if result.failed:
         raise ServerError(f"requests failed, so there are no figures: {dict(result.failures)}")
-
-
-def _tabulate(columns: Mapping[str, Mapping[str, str]]) -> str:
-    rows = [["measured", *columns], ["---"] * (1 + len(columns))]
-    rows += [[name, *(figures[name] for figures in columns.values())] for name in next(iter(columns.values()))]
-    return "\n".join(f"| {' | '.join(cells)} |" for cells in rows)

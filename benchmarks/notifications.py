@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import math
 import random
 import ssl
 import time
@@ -12,11 +13,13 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
 
-from holdfast.benchmarks import results_page
+from holdfast.benchmarks import figures, results_page
+from holdfast.benchmarks.figures import Row, figures_option
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
 from holdfast.benchmarks.processes import own_cpu_s
 from holdfast.benchmarks.runner import open_runner, timed
@@ -39,6 +42,9 @@ _BYSTANDER = "bystander"
 """Another namespace, its subscription and its folder."""
 
 _WRITES_PER_PROBE = 20
+
+_DELAY_MS_MAX = 1000
+_CPU_GROWTH_MAX = 5
 
 _POLICY = """
 path "sys/notifications/subscriptions/NAME" { capabilities = ["create"] }
@@ -72,7 +78,8 @@ class _Results(NamedTuple):
 @click.option("--subscriptions", default=SUBSCRIPTIONS, type=click.IntRange(1, 100), help="Each has its own owner.")
 @click.option("--rate", default=WRITES_PER_S, type=click.IntRange(1), help="Writes a second.")
 @click.option("--seconds", default=SECONDS, type=click.FloatRange(0.1), help="The length of each part.")
-def notifications(*, subscriptions: int, rate: int, seconds: float) -> None:
+@figures_option
+def notifications(*, subscriptions: int, rate: int, seconds: float, figures_file: Path | None) -> None:
     """Measure the time from a write to its webhook on three nodes, and what many subscriptions add to its cost.
 
     Example: holdfast-bench notifications --seconds 5
@@ -82,6 +89,8 @@ def notifications(*, subscriptions: int, rate: int, seconds: float) -> None:
         with cluster.started.cluster.client(token=cluster.root_token) as client:
             results = asyncio.run(_Measurement(cluster, client, subscriptions).run(rate, seconds))
         machine = run.describe_machine()
+    table = {figures.MEASURED: _list_rows(results)}
+    figures.save(table, figures_file)
     paragraphs = [
         "## Notifications",
         results_page.BUSY if machine.shared else "",
@@ -93,26 +102,40 @@ def notifications(*, subscriptions: int, rate: int, seconds: float) -> None:
             f"Machine, shared by the nodes, the receiver and the load generator: {machine.text()}.\n"
             f"Measured {run.began} at commit {run.commit}, once."
         ),
-        (
-            "| measure | target | measured |\n|---|---|---|\n"
-            f"| from a commit to its receiver, of {len(results.since_due_ms):,}: p50; p95; p99, ms | p95 under 1,000 |"
-            f" {_summarize(results.since_commit_ms)} |\n"
-            f"| the same, from when the write was due | | {_summarize(results.since_due_ms)} |\n"
-            "| the leader's CPU time for a write, without subscriptions; selected by all, before delivery, ms |"
-            f" at most 5 times | {results.usual_cpu_ms:.1f}; {results.fan_out_cpu_ms:.1f}:"
-            f" {results.fan_out_cpu_ms / results.usual_cpu_ms:.1f} times |\n"
-            "| from a write in another namespace to its receiver, beside those writes: p50; p95; p99, ms |"
-            f" p99 under 1,000 | {_summarize(results.beside_queuing_ms)} |\n"
-            "| the same, beside the delivery of the backlog | p99 under 1,000 |"
-            f" {_summarize(results.beside_delivery_ms)} |"
-        ),
+        figures.markdown(table),
     ]
     click.echo("\n\n".join(filter(None, paragraphs)))
 
 
-def _summarize(times_ms: list[float]) -> str:
+def _list_rows(results: _Results) -> list[Row]:
+    growth = results.fan_out_cpu_ms / results.usual_cpu_ms
+    return [
+        _describe_delays("from a commit to its receiver", results.since_commit_ms, judged_percentile=95),
+        _describe_delays("from when a write was due to its receiver", results.since_due_ms),
+        Row(
+            "the leader's CPU time for a write, without subscriptions; selected by all, before delivery, ms",
+            f"at most {_CPU_GROWTH_MAX} times",
+            f"{results.usual_cpu_ms:.1f}; {results.fan_out_cpu_ms:.1f}: {growth:.1f} times",
+            is_met=growth <= _CPU_GROWTH_MAX,
+        ),
+        _describe_delays(
+            "another namespace's delay beside those writes", results.beside_queuing_ms, judged_percentile=99
+        ),
+        _describe_delays(
+            "another namespace's delay while the backlog is delivered", results.beside_delivery_ms, judged_percentile=99
+        ),
+    ]
+
+
+def _describe_delays(name: str, times_ms: list[float], judged_percentile: int | None = None) -> Row:
     ordered = sorted(times_ms)
-    return "; ".join(f"{ordered[int(share * (len(ordered) - 1))]:.0f}" for share in (0.5, 0.95, 0.99))
+    percentiles = {percent: ordered[math.ceil(percent * len(ordered) / 100) - 1] for percent in (50, 95, 99)}
+    measure = f"{name}, of {len(ordered):,}: p50; p95; p99, ms"
+    value = "; ".join(f"{each_ms:.0f}" for each_ms in percentiles.values())
+    if judged_percentile is None:
+        return Row(measure, "", value)
+    target = f"p{judged_percentile} under {_DELAY_MS_MAX:,}"
+    return Row(measure, target, value, is_met=percentiles[judged_percentile] < _DELAY_MS_MAX)
 
 
 class _Measurement:

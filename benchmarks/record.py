@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import median
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -15,6 +15,8 @@ from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.machine import Machine
 from holdfast.benchmarks.servers.contract import WITH_WORKERS
 from holdfast.benchmarks.workloads.contract import Plan
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -325,14 +327,19 @@ class Record:
     scale: Scale | None = None
 
 
-def to_json(record: Record) -> bytes:
-    """Encode a record as JSON."""
+def to_json(record: object) -> bytes:
+    """Encode a record, or other data that contains results, as JSON."""
     return msgspec.json.encode(record, enc_hook=_encode_hook)
 
 
 def from_json(data: bytes) -> Record:
     """Decode the output of `to_json`. Raises ValueError."""
-    return msgspec.json.decode(data, type=Record, dec_hook=_decode_hook)
+    return decode(data, Record)
+
+
+def decode(data: bytes, kind: type[T]) -> T:
+    """Decode the output of `to_json` as this type. Raises ValueError."""
+    return msgspec.json.decode(data, type=kind, dec_hook=_decode_hook)
 
 
 def _encode_hook(value: Any) -> Any:

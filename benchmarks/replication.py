@@ -18,6 +18,7 @@ from typing import Any
 import click
 
 from holdfast.benchmarks.compare import fill
+from holdfast.benchmarks.figures import MEASURED, Row, figures_option, save
 from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import cpu_s
 from holdfast.benchmarks.servers.contract import ServerError
@@ -146,7 +147,10 @@ def _caught_up(primary: Site, secondary: Site) -> bool:
     help="The number of concurrent writes while secrets are loaded.",
 )
 @click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
-def replication(secrets: int, nodes: int, failovers: int, concurrency: int, json_file: Path | None) -> None:
+@figures_option
+def replication(
+    secrets: int, nodes: int, failovers: int, concurrency: int, json_file: Path | None, figures_file: Path | None
+) -> None:
     """Measure disaster recovery replication and failover between two clusters.
 
     \b
@@ -164,6 +168,11 @@ def replication(secrets: int, nodes: int, failovers: int, concurrency: int, json
                 click.echo(f"{what}: {number:,.2f}", err=True)
         except ServerError as error:
             raise click.ClickException(str(error)) from error
+    rows = [
+        Row(what, "", f"{number:,.0f}" if number >= 100 else f"{round(number, 2):g}")
+        for what, number in figures.items()
+    ]
+    save({MEASURED: rows}, figures_file)
     if json_file is not None:
         json_file.write_text(json.dumps({"machine": machine, "figures": figures}, indent=1) + "\n")
     click.echo(f"Machine: {machine}.\n\n| | |\n|---|---|")

@@ -71,8 +71,7 @@ def _table(rows: Sequence[Row]) -> list[str]:
     if not rows:
         return []
     columns = [column for column in rows[0] if any(row[column] != "-" for row in rows)]
-    cells = [columns, ["---"] * len(columns), *([row[column] for column in columns] for row in rows)]
-    return ["", *(f"| {' | '.join(line)} |" for line in cells)]
+    return ["", results_page.format_table(columns, ([row[column] for column in columns] for row in rows))]
 
 
 def _ratio_row(run: Comparison, first: Series, other: Series) -> Row:
@@ -123,7 +122,8 @@ def _list_vault_advantages(run: Comparison) -> list[str]:
             lines.append(f"- {first.workload}: {', '.join(figures)}")
     own_mib, vault_mib = (run.total(server, "anonymous_mib") for server in (run.servers[0].name, "vault"))
     if own_mib and vault_mib and vault_mib < own_mib:
-        lines.append(f"- memory of all nodes: MiB without mapped files, {vault_mib:,.0f} against {own_mib:,.0f}")
+        size = f" with {run.fleet.size.secrets:,} secrets" if run.fleet else ""
+        lines.append(f"- memory of all nodes{size}: MiB without mapped files, {vault_mib:,.0f} against {own_mib:,.0f}")
     return ["", results_page.VAULT_WINS, "", *lines] if lines else []
 
 

@@ -38,7 +38,7 @@ def results(*, files: Sequence[Path], targets_file: Path, page_file: Path | None
 
     \b
     Example:
-      holdfast-bench results main.json keys.json --write benchmarks/MEASUREMENTS.md
+      holdfast-bench results main.json keys.json --write measurements.md
     """
     verdicts: list[targets.Verdict] = []
     try:

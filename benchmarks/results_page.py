@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -23,8 +23,8 @@ VAULT_WINS = "Vault did better in:"
 
 _SECTION = re.compile(r"^## ([^\n]+)\n.*?(?=^## |\Z)", re.MULTILINE | re.DOTALL)
 _INTRODUCTION = (
-    "The raw tables of all benchmarks; [RESULTS.md](RESULTS.md) is their summary. A figure with a baseline is a ratio\n"
-    "to that server in the same run. Each section states its machine, commit and conditions.\n"
+    "The tables of the published benchmarks; [RESULTS.md](RESULTS.md) is their summary. Each section is one run,\n"
+    "with its command, machine, date and commit. A figure with a baseline is a ratio to that server in the same run.\n"
     "[Benchmarks](../docs/development/benchmarks.md) explains the workloads and columns, and how to repeat a run."
 )
 
@@ -97,8 +97,18 @@ def write(path: Path, text: str) -> None:
     written = _split(text)
     titles = [*(title for title in written if title not in existing), *existing]
     titles.sort(key=lambda title: title != HEADLINE)
-    sections = "\n\n".join(written.get(title) or existing[title] for title in titles)
-    path.write_text("\n\n".join(filter(None, [list_warnings(sections), TITLE, _INTRODUCTION, sections])) + "\n")
+    path.write_text(format_file(written.get(title) or existing[title] for title in titles))
+
+
+def format_file(sections: Iterable[str]) -> str:
+    """Return a measurements file with these sections."""
+    text = "\n\n".join(sections)
+    return "\n\n".join(filter(None, [list_warnings(text), TITLE, _INTRODUCTION, text])) + "\n"
+
+
+def format_table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return a Markdown table."""
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in (headings, ["---"] * len(headings), *rows))
 
 
 def _split_cells(line: str) -> list[str]:

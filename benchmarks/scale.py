@@ -24,12 +24,16 @@ from holdfast.benchmarks.workloads.streams import stream
 
 
 def markdown(found: Scale) -> str:
+    """Return the machine, the date and the table."""
+    return f"Machine: {found.machine.text()}.\nMeasured {found.began}, {found.nodes} nodes.\n{format_body(found)}"
+
+
+def format_body(found: Scale) -> str:
     """Return a table with a row for each metric and a column for each number of secrets."""
     compared = len(found.steps) > 1
     head = [f"{step.secrets:,} secrets" for step in found.steps] + ["ratio"] * compared
     lines = [
-        f"Machine: {found.machine.text()}.",
-        f"Measured {found.began}, {found.nodes} nodes. *first get*: a read of a secret that is not cached yet.",
+        "*first get*: a read of a secret that is not cached yet.",
         ("*get*, *put*: repeated reads and writes of 1,000 secrets. *list*: all pages of a folder of 10,000 names."),
         "",
         f"| | {' | '.join(head)} |",

@@ -24,7 +24,9 @@ from typing import Any
 import click
 import grpc
 
+from holdfast.benchmarks import figures
 from holdfast.benchmarks.expensive_requests import ExpensiveRequest, authenticated_requests, unauthenticated_requests
+from holdfast.benchmarks.figures import Row, figures_option
 from holdfast.benchmarks.processes import own_cpu_s
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
@@ -66,7 +68,8 @@ class Stall:
 )
 @click.option("--only", default="", help="Send only the requests whose name contains this text.")
 @click.option("--format", "format_", type=click.Choice(["table", "json"]), default="table", help="Output format.")
-def stalls(nodes: int, rounds: int, only: str, format_: str) -> None:
+@figures_option
+def stalls(nodes: int, rounds: int, only: str, format_: str, figures_file: Path | None) -> None:
     """Measure how long the most expensive requests block the event loop, with a file audit device enabled.
 
     Example: holdfast-bench stalls --only numbers
@@ -84,6 +87,7 @@ def stalls(nodes: int, rounds: int, only: str, format_: str) -> None:
         write("sys/audit/file", {"type": "file", "options": {"file_path": f"{folder}/audit-{{node_id}}.log"}})
         requests = [*unauthenticated_requests(), *authenticated_requests(keys.root_token, write)]
         results = [_measure(cluster, request, rounds) for request in requests if only in request.name]
+    figures.save({figures.MEASURED: _list_rows(results)}, figures_file)
     if format_ == "json":
         print(json.dumps({"target_ms": TARGET_MS, "stalls": [asdict(result) for result in results]}, indent=2))
     else:
@@ -102,6 +106,17 @@ def format_table(results: Sequence[Stall]) -> str:
             f"{follower:>13}  {'met' if result.longest_ms <= TARGET_MS else 'MISSED'}"
         )
     return "\n".join(lines)
+
+
+def _list_rows(results: Sequence[Stall]) -> list[Row]:
+    longest_ms = max((result.longest_ms for result in results), default=0.0)
+    measure = "the longest stall of the event loop by one request, ms"
+    rows = [Row(measure, f"at most {TARGET_MS:.0f}", f"{longest_ms:.0f}", is_met=longest_ms <= TARGET_MS)]
+    for result in results:
+        follower = "-" if result.follower_ms is None else f"{result.follower_ms:.0f}"
+        request = result.request if result.token else f"{result.request}, without a token"
+        rows.append(Row(request, "", f"{result.leader_ms:.0f}; {follower}"))
+    return rows
 
 
 def _measure(cluster: LocalCluster, request: ExpensiveRequest, rounds: int) -> Stall:

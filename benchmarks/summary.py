@@ -16,6 +16,7 @@ TITLE = "# Benchmark results"
 
 _MIX = "get-fleet"
 _LIGHT_MIX = "get-fleet-100"
+_WRITES = "put-200"
 _IDLE = "idle"
 _REQUESTS = {
     _MIX: "the fleet mix, saturated",
@@ -24,13 +25,27 @@ _REQUESTS = {
     "login-jwt": "a JWT login",
     "renew": "a token renewal",
     "put": "a write",
-    "put-200": "200 writes a second",
+    _WRITES: "200 writes a second",
     "pki-ocsp": "an OCSP response for one of 50 certificates",
-    "get-crowd-everywhere": "Holdfast's best case: repeated gRPC reads, 192 in flight",
+    "get-crowd": "repeated gRPC reads at the leader, 192 in flight",
+    "get-crowd-everywhere": "repeated gRPC reads on all nodes, 192 in flight",
 }
 _COMMANDS = {"kv-get": "the command `holdfast kv get`", "kv-get-vault": "the command `holdfast-vault kv get`"}
 LABELS = {**_REQUESTS, _IDLE: "three nodes at rest", **_COMMANDS}
 """The workloads of the headline."""
+
+_OTHER_LABELS = {
+    "get": "a cached read",
+    "azure-get": "a cached read through the Azure API",
+    "list": "a list of a folder",
+    "login-kubernetes": "a Kubernetes login",
+    "cold-start": "the cold start of all instances",
+    "snapshot": "saving a snapshot",
+    "plugin-get": "a read from a binary plugin",
+    "plugin-put": "a write to a binary plugin",
+    "plugin-lease": "a lease from a binary plugin",
+}
+"""The other published workloads whose summaries do not stand alone."""
 
 _SERVERS = ("holdfast", "vault")
 _BESIDE_VAULT = ": holdfast / vault"
@@ -54,8 +69,7 @@ _DIFFERENCES = (
 )
 _ALL_CORES = (
     "A Vault node uses all cores. A Holdfast node uses about one, unless it has\n"
-    "[workers](../docs/operations/sizing.md), which the runs beside Vault did not have.\n"
-    "Here and below, each section of figures is a separate run, and some are of earlier code or another machine."
+    "[workers](../docs/operations/sizing.md), which the runs beside Vault did not have."
 )
 
 
@@ -72,7 +86,7 @@ def summary(*, file: Path, page_file: Path | None) -> None:
 
     \b
     Example:
-      holdfast-bench summary benchmarks/MEASUREMENTS.md --write benchmarks/RESULTS.md
+      holdfast-bench summary measurements.md --write results.md
     """
     try:
         page = format_page(file)
@@ -95,14 +109,18 @@ def format_page(file: Path) -> str:
     if not sections or sections[0].title != results_page.HEADLINE:
         raise click.ClickException(f"{file} has no headline figures. Write them with `fleet --part main --write`.")
     headline, *others = sections
-    fleet_targets = targets.read(targets.DEFAULT, targets.FLEET)
-    all_targets = [target for target in fleet_targets if target.headline]
+    all_targets = [target for target in targets.read(targets.DEFAULT, targets.FLEET) if target.headline]
+    shown = {target.name for target in all_targets}
     _require_figures(headline, all_targets)
     has_plot = file.with_name(results_page.PLOT).exists()
 
     def cite(section: Section) -> list[str]:
         anchor = re.sub(r"[^\w\- ]", "", section.title.lower()).replace(" ", "-")
         return [f"[{section.title}]({file.name}#{anchor})", section.commit or "not recorded"]
+
+    def list_other_misses(section: Section) -> list[Row]:
+        missed = [row for row in section.rows() if _is_missed(row)]
+        return [row for row in missed if section is not headline or row["measure"] not in shown]
 
     paragraphs = [
         results_page.list_warnings(text),
@@ -125,24 +143,24 @@ def format_page(file: Path) -> str:
         ),
         f"![p95 latency of the fleet mix against offered load]({results_page.PLOT})" if has_plot else "",
         "## On what, and against what",
-        "All figures above come from one run of `make bench-fleet`.",
+        "All figures above come from one run, the first section of `make bench-results`.",
         "\n".join(f"- {line}" for line in _list_conditions(headline)),
         _DIFFERENCES,
         "## Where Vault wins",
         _tabulate(
             ["workload", "Vault did better in", "figures", "commit"],
-            ([_label(name), figures, *cite(each)] for each in sections for name, figures in _list_vault_wins(each)),
+            ([name, figures, *cite(each)] for each in sections for name, figures in list_vault_wins(each)),
         ),
         _ALL_CORES,
-        "## Missed targets",
+        "## Other missed targets",
+        "The first two tables mark the missed targets of the headline.",
         _tabulate(
             ["measure", "target", "measured", "figures", "commit"],
-            ([*_describe_miss(row), *cite(each)] for each in sections for row in each.rows() if _is_missed(row)),
+            ([*_describe_miss(row), *cite(each)] for each in sections for row in list_other_misses(each)),
         ),
-        _list_unjudged(sections, fleet_targets),
         "## Other benchmarks",
         "\n".join(f"- {cite(each)[0]}" for each in others if not each.is_subsection) or "None.",
-        f"`make bench-summary` generates this page from [{file.name}]({file.name}).",
+        f"`make bench-results` generates this page from [{file.name}]({file.name}).",
     ]
     return "\n\n".join(filter(None, paragraphs)) + "\n"
 
@@ -150,15 +168,19 @@ def format_page(file: Path) -> str:
 def format_opening(headline: Section) -> str:
     """Return the sentences that open the page and the README's section on performance."""
     own, vault = (headline.find_row(workload=_MIX, server=server) for server in _SERVERS)
-    saturated, light = (_find_ratios(headline, name) for name in (_MIX, _LIGHT_MIX))
+    own_writes, vault_writes = (headline.find_row(workload=_WRITES, server=server) for server in _SERVERS)
+    saturated, light, writes = (_find_ratios(headline, name) for name in (_MIX, _LIGHT_MIX, _WRITES))
     version = re.search(r"with vault (\d+\.\d+)", headline.text)
-    if not (own and vault and saturated and light and version):
-        return "The run did not measure the fleet mix beside Vault."
+    if not all((own, vault, own_writes, vault_writes, saturated, light, writes)) or version is None:
+        return "The headline figures beside Vault have not been measured."
     return (
-        f"With 96% reads, 2% logins and 2% writes, three nodes served **{own['per second']} requests a second**"
-        f" (p95 {_round(own['p95 ms'])} ms), and three Vault {version[1]} nodes {vault['per second']}"
-        f" (p95 {_round(vault['p95 ms'])} ms).\n"
-        f"Holdfast used {saturated[0]} of Vault's CPU time per request, and {light[0]} at 100 requests a second."
+        "Saturated with 96% reads, 2% logins and 2% writes, three nodes served"
+        f" **{own['per second']} requests a second** (p95 {_round(own['p95 ms'])} ms), and three Vault {version[1]}"
+        f" nodes {vault['per second']} (p95 {_round(vault['p95 ms'])} ms).\n"
+        f"Holdfast used {saturated[0]} of Vault's CPU time per request when saturated, and {light[0]} with that mix at"
+        " 100 requests a second.\n"
+        f"At 200 writes a second it used {writes[0]}, and its p95 was {_round(own_writes['p95 ms'])} ms"
+        f" (Vault: {_round(vault_writes['p95 ms'])} ms)."
     )
 
 
@@ -243,8 +265,8 @@ def _format_total_ratio(pair: Row) -> str:
     return cell if cell == "-" else f"{_parse_number(cell):.2f}"
 
 
-def _list_vault_wins(section: Section) -> list[tuple[str, str]]:
-    """Return the section's own list, and the workloads that Vault wins only once background work counts."""
+def list_vault_wins(section: Section) -> list[tuple[str, str]]:
+    """Return each workload that Vault wins, with the figures. This includes wins that only background work causes."""
     wins = section.vault_wins
     for pair in section.rows():
         name = pair.get(report.PAIR, "")
@@ -253,34 +275,25 @@ def _list_vault_wins(section: Section) -> list[tuple[str, str]]:
             workload = name.removesuffix(_BESIDE_VAULT)
             if not any(won == workload and "CPU time" in figures for won, figures in wins):
                 wins.append((workload, "CPU time with periodic work"))
-    return wins
-
-
-def _list_unjudged(sections: Sequence[Section], all_targets: Sequence[targets.Target]) -> str:
-    """Name the targets that no section judges, except the comparisons with Holdfast's last release."""
-    judged = {row["measure"] for section in sections for row in section.rows() if "measure" in row}
-    names = [
-        target.name
-        for target in all_targets
-        if target.name not in judged and not any(server.startswith("holdfast@") for server in target.beside)
-    ]
-    return f"No published run judges these [targets](targets.yaml): {'; '.join(names)}." if names else ""
+    return [(_label(workload), figures) for workload, figures in wins]
 
 
 def _list_conditions(headline: Section) -> Iterator[str]:
-    """Yield the lines that precede the section's first table."""
-    for line in headline.text.partition("\n|")[0].splitlines():
+    """Yield the lines between the section's method and its first table."""
+    opening = headline.text.partition("\n|")[0]
+    for line in opening[max(0, opening.find("Written by")) :].splitlines():
         if line:
             yield re.sub(r"^Written by `[^`]+`:", "The fleet has", line)
 
 
 def _label(workload: str) -> str:
-    return LABELS.get(workload) or (WORKLOADS[workload].summary if workload in WORKLOADS else workload)
+    label = (LABELS | _OTHER_LABELS).get(workload)
+    return label or (WORKLOADS[workload].summary if workload in WORKLOADS else workload)
 
 
 def _is_missed(row: Row) -> bool:
     """Return whether the row has a target that was not met. An unknown verdict must not pass for a met one."""
-    if "measure" not in row:
+    if "measure" not in row or row.get("target") == "":
         return False
     heading, verdict = [*row.items()][-1]
     if heading in ("", "result") and not verdict.startswith((*_NOT_MET, targets.MET, "pass")):
@@ -296,14 +309,16 @@ def _describe_miss(row: Row) -> list[str]:
         measured = targets.NOT_MEASURED
     elif row.get("baseline") == "vault":
         measured += " of Vault's"
-    elif "Vault" in row:
-        measured += f"; Vault: {row['Vault']}"
+    elif row.get("baseline", "").startswith("holdfast@"):
+        measured += f" of {row['baseline'].removeprefix('holdfast@')}'s"
+    elif vault := next((cell for heading, cell in row.items() if heading.lower().startswith("vault")), ""):
+        measured += f"; Vault: {vault}"
     return [row["measure"], row["target"], measured]
 
 
 def _tabulate(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    lines = [f"| {' | '.join(cells)} |" for cells in (headings, ["---"] * len(headings), *rows)]
-    return "\n".join(lines) if len(lines) > 2 else "None."
+    listed = list(rows)
+    return results_page.format_table(headings, listed) if listed else "None."
 
 
 def _parse_number(text: str) -> float:

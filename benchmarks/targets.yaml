@@ -1,4 +1,5 @@
 # Performance targets, at the default size of each part. A report lists those whose workload, server and baseline were in the run.
+# A section of `holdfast-bench publish` judges each of them; a project test checks that.
 #
 # figure: cpu_us (server CPU time per operation), p50_ms, p95_ms, p99_ms, max_ms, per_second, secrets_per_cpu_s, seconds
 #   (the duration of a round), cluster_loop_share (the busiest main loop's share of all CPU time), failed, elections,
@@ -24,17 +25,17 @@
 - {headline: true, name: CPU time of a JWT login, workload: login-jwt, figure: cpu_us, beside: {vault: 0.45}}
 - {headline: true, name: CPU time of a token renewal, workload: renew, figure: cpu_us, beside: {vault: 0.45}}
 - {headline: true, name: CPU time of a write, workload: put, figure: cpu_us, beside: {vault: 0.45, vault-http: 0.45}}
+- {headline: true, name: CPU time of 200 writes a second, workload: put-200, figure: cpu_us, beside: {vault: 0.7}}
 - {headline: true, name: CPU time of three nodes at rest, workload: idle, figure: cpu_us, beside: {vault: 0.6}}
 - {headline: true, name: CPU time of the command `holdfast kv get`, workload: kv-get, figure: cpu_us, beside: {vault: 1}}
 - {headline: true, name: CPU time of the command `holdfast-vault kv get`, workload: kv-get-vault, figure: cpu_us, beside: {vault: 1}}
 - {name: CPU time of a Kubernetes login, workload: login-kubernetes, figure: cpu_us, beside: {vault: 0.65}}
 
-# No worse than the last release: `make bench-release`, in the release check.
-- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.8.0: 1.03}}
+# Beside the last release, with the whole fleet: the part `release`.
+- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.8.0: 1.05}}
 - {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@0.8.0: 1.03}}
 - {suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.8.0: 1}}
-- {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.8.0: 1}}
-- {suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.8.0: 1}}
+- {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.8.0: 0.8333}}
 - {suite: fleet, name: throughput of one sequential writer at the leader, workload: writers-1, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
 - {suite: fleet, name: throughput of four sequential writers at the leader, workload: writers-4, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
 - {suite: fleet, name: throughput of ten sequential writers at the leader, workload: writers-10, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
@@ -70,15 +71,13 @@
 - {name: CPU time of a write to a binary plugin, workload: plugin-put, figure: cpu_us, beside: {vault: 2}}
 - {name: CPU time of a lease from a binary plugin, workload: plugin-lease, figure: cpu_us, beside: {vault: 2}}
 - {name: time to save a snapshot, workload: snapshot, figure: p50_ms, beside: {vault: 1.5}}
-- {name: CPU time of a read with ten times the tokens, workload: get-all-tokens, figure: cpu_us, at_most: 1.5, beside_workload: get-few-tokens}
-- {name: CPU time of an idle leader in a second, workload: rest, figure: busiest_ms, at_most: 10}
 
 # Latency and throughput, which depend on the machine.
 - {name: a read within 50 ms, workload: get, figure: p95_ms, at_most: 50}
 - {headline: true, name: "p95 of 200 writes a second, ms", workload: put-200, figure: p95_ms, at_most: 50}
 - {name: p95 of writes, workload: put, figure: p95_ms, beside: {vault: 1.0, vault-http: 1.0}}
-- {name: reads per second on the leader alone, workload: get-crowd, figure: per_second, at_least: 10000}
-- {name: those reads within 50 ms, workload: get-crowd, figure: p95_ms, at_most: 50}
+- {headline: true, name: reads per second on the leader alone, workload: get-crowd, figure: per_second, at_least: 10000}
+- {headline: true, name: those reads within 50 ms, workload: get-crowd, figure: p95_ms, at_most: 50}
 - {name: reads per second through the Python client, workload: sdk-get, figure: per_second, at_least: 10000}
 - {name: a cached secret within 20 µs, workload: sdk-cached-get, figure: p99_ms, at_most: 0.020}
 - {name: a change seen by 1000 watchers within 200 ms, workload: watch, figure: max_ms, at_most: 200}

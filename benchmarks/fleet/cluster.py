@@ -26,7 +26,7 @@ from holdfast.client import ClientConfig
 KEY_EXCHANGE = "prime256v1"
 """P-256 costs about as much as the usual default, X25519. A machine's OpenSSL configuration may prefer a slower one."""
 
-KINDS = ("holdfast", "workers", "older-workers", "vault")
+KINDS = ("holdfast", "workers", "vault")
 
 _SETUP_IN_FLIGHT = 128
 _SETUP_ATTEMPTS = 6
@@ -164,9 +164,7 @@ def _classify(started: StartedHoldfast | StartedVault) -> str:
     """Return the kind of cluster, which decides the workloads that it runs."""
     if isinstance(started, StartedVault):
         return "vault"
-    if not started.workers:
-        return "holdfast"
-    return "older-workers" if started.ref else "workers"
+    return "workers" if started.workers else "holdfast"
 
 
 def _decode(response: bytes) -> dict[str, Any]:

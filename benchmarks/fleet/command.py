@@ -144,7 +144,7 @@ def fleet(
 
     \b
     Examples:
-      holdfast-bench fleet --part main --check --json main.json --write benchmarks/MEASUREMENTS.md
+      holdfast-bench fleet --part main --check --json main.json
       holdfast-bench fleet get-fleet renew --tokens 5000 --secrets 20000
       holdfast-bench fleet get-fleet --server holdfast --rounds 30 --seconds 30
       holdfast-bench fleet get get-all-tokens put --server holdfast --workers 2
@@ -177,7 +177,7 @@ def fleet(
             if python:
                 starting.append(starters.submit(start, "holdfast", python=python))
             if workers:
-                starting += [starters.submit(start, spec, workers=workers) for spec in part.servers_with_workers]
+                starting.append(starters.submit(start, "holdfast", workers=workers))
             identities = sign_identities(size.tokens)
             calls = _count_calls(specs[0], nodes) if part.counts_calls else {}
         clusters = [future.result() for future in starting]

@@ -1,4 +1,4 @@
-"""The parts of the measurements file. Each is one run of `holdfast-bench fleet`, and has its own section."""
+"""The parts of `holdfast-bench fleet`. Each is one run, whose workloads share the loaded clusters."""
 
 from __future__ import annotations
 
@@ -30,7 +30,6 @@ class Part:
     size: FleetSize = TARGET_SIZE
     servers: Sequence[str] = ("holdfast", "vault")
     workers: int = 0
-    servers_with_workers: Sequence[str] = ("holdfast",)
     counts_calls: bool = False
     vault_mode: bool = True
     seconds: float = SECONDS
@@ -42,7 +41,14 @@ def _select(*names: str) -> dict[str, Sequence[str]]:
 
 _TENTH = FleetSize(tokens=1500, policies=100, secrets=10_000, names=SECRETS)
 _PLOT_ONLY = ("get-fleet-500", "get-fleet-1000", "get-fleet-2000")
-_COSTS_WITH_WORKERS = ("get", "get-all-tokens", "put-everywhere", "login-jwt-everywhere", "cold-start")
+_COSTS_WITH_WORKERS = (
+    "get",
+    "get-all-tokens",
+    "put-everywhere",
+    "login-jwt-everywhere",
+    "renew-everywhere",
+    "cold-start",
+)
 
 _MAIN = Part(
     HEADLINE,
@@ -59,11 +65,13 @@ _MAIN = Part(
         "put",
         "put-200",
         "login-jwt",
+        "snapshot",
+        "get-crowd",
         "get-crowd-everywhere",
     ),
-    single_round=_PLOT_ONLY,
+    single_round=(*_PLOT_ONLY, "snapshot"),
     size=replace(TARGET_SIZE, names=SECRETS),
-    seconds=4.0,
+    seconds=3.0,
 )
 _READS = Part(
     "Repeated reads and Python calls",
@@ -79,15 +87,14 @@ _SIZING = Part(
     size=_TENTH,
     servers=("holdfast",),
     workers=2,
+    seconds=3.0,
 )
 _RELEASE = Part(
     f"A comparison with {RELEASE}",
-    {"get-fleet": ("holdfast", "workers", "older-workers"), "get-new-tls": ("holdfast",), "put": ("holdfast",)}
-    | {workload.name: ("holdfast",) for workload in WRITER_WORKLOADS},
-    size=_TENTH,
+    dict.fromkeys(("get-fleet", "get-new-tls", "put", *(each.name for each in WRITER_WORKLOADS)), ("holdfast",)),
+    size=_MAIN.size,  # a smaller fleet does not fill the caches
     servers=("holdfast", f"holdfast@{RELEASE}"),
-    workers=2,
-    servers_with_workers=("holdfast", f"holdfast@{RELEASE}"),
+    seconds=2.0,
 )
 _REGRESSION = Part(
     f"The fleet mix and writes beside {RELEASE}",
@@ -111,6 +118,23 @@ _KEYS = Part(
     _select("pki-issue", *(workload.name for workload in KEY_WORKLOADS if workload.name not in _MAIN.workloads)),
     size=_TENTH,
 )
+_REQUESTS = Part(
+    "Certificates, keys and other requests",
+    _select(
+        "get",
+        "azure-get",
+        "list",
+        *_KEYS.workloads,
+        "login-kubernetes",
+        "cold-start",
+        "sdk-get",
+        "sdk-cached-get",
+        "watch",
+    ),
+    size=_TENTH,
+    counts_calls=True,
+    seconds=2.0,
+)
 _RECOVERY = Part("Snapshot and cold start", _select("snapshot", "cold-start"))
 _IN_A_PART = {name for part in (_MAIN, _READS, _SINGLE, _RECOVERY, _KEYS) for name in part.workloads}
 _OTHER = Part(
@@ -124,6 +148,7 @@ _OTHER = Part(
 
 PARTS = {
     "main": _MAIN,
+    "requests": _REQUESTS,
     "reads": _READS,
     "sizing": _SIZING,
     "release": _RELEASE,

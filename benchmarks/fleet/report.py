@@ -13,18 +13,24 @@ from holdfast.benchmarks.record import Comparison
 
 
 def markdown(run: Comparison, verdicts: Sequence[targets.Verdict]) -> str:
-    """Return the section: the conditions of the fleet, then the report."""
+    """Return the section, with its title."""
+    assert run.fleet is not None
+    return f"## {PARTS[run.fleet.part].title}\n\n{format_body(run, verdicts, f'fleet --part {run.fleet.part}')}"
+
+
+def format_body(run: Comparison, verdicts: Sequence[targets.Verdict], command: str) -> str:
+    """Return the command and the conditions of the fleet, then the report."""
     fleet = run.fleet
     assert fleet is not None
     part = PARTS[fleet.part]
-    lines = [f"## {part.title}", ""]
+    lines = []
     is_short = run.plan.rounds < ROUNDS or run.plan.seconds < part.seconds
     if is_short or not fleet.vault_mode or (fleet.size, fleet.nodes) != (part.size, TARGET_NODES):
         conditions = f"{TARGET_NODES} nodes, Vault mode, {ROUNDS} rounds of {part.seconds:g} s, {part.size.describe()}"
         lines += [f"{results_page.OTHER_CONDITIONS} They are defined for {conditions}.", ""]
     mode = "on" if fleet.vault_mode else "off"
     lines += [
-        f"Written by `holdfast-bench fleet --part {fleet.part}`: {fleet.size.describe()}.",
+        f"Written by `holdfast-bench {command}`: {fleet.size.describe()}.",
         f"Each cluster has {fleet.nodes} nodes, TLS and a file audit device. Vault mode is {mode}.",
     ]
     if fleet.workers:

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from holdfast.benchmarks.figures import Row
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
 from holdfast.benchmarks.isolation.clients import Clients, Result
 from holdfast.benchmarks.isolation.kubernetes import kubernetes_mount
@@ -39,14 +40,6 @@ class Size(NamedTuple):
     pods: int
 
 
-class Row(NamedTuple):
-    """A line of the report."""
-
-    measure: str
-    target: str
-    value: str
-
-
 async def outage(cluster: HttpCluster, size: Size) -> list[Row]:
     """Log in at a healthy Kubernetes mount while the API servers of other mounts are silent."""
     async with contextlib.AsyncExitStack() as stack:
@@ -66,9 +59,11 @@ async def outage(cluster: HttpCluster, size: Size) -> list[Row]:
 
         probe = quiet.at_rate(login, QUIET_PER_S, size.seconds)
         during, *_ = await asyncio.gather(probe, *map(hang, range(SILENT_MOUNTS)))
+    growth = round(_p95_ms(during) / _p95_ms(usual), 2)
+    measure = f"growth of a login's p95 beside {SILENT_MOUNTS} silent mounts"
     return [
-        Row(f"a healthy mount's logins beside {SILENT_MOUNTS} silent ones", "all", _summarize(during)),
-        Row("their p95, relative to the usual one", "at most 2", f"{_p95_ms(during) / _p95_ms(usual):.2f}"),
+        _count_successes(f"a healthy mount's logins beside {SILENT_MOUNTS} silent ones", during),
+        Row(measure, "at most 2", f"{growth:.2f}", is_met=growth <= 2, cost=growth),
     ]
 
 
@@ -89,9 +84,9 @@ async def noisy_tenant(cluster: HttpCluster, size: Size) -> list[Row]:
         load.cancel()
         await asyncio.wait({load})
     return [
-        Row("capacity, certificates a second", "", f"{capacity:.0f}"),
-        Row(f"a quiet tenant's reads beside {OVERLOAD} times that", "all", _summarize(reads)),
-        Row("its logins", "all", _summarize(logins)),
+        Row("capacity, RSA certificates a second", "", f"{capacity:.0f}", cost=1 / capacity),
+        _count_successes(f"a quiet tenant's reads beside {OVERLOAD} times that capacity", reads),
+        _count_successes(f"a quiet tenant's logins beside {OVERLOAD} times that capacity", logins),
     ]
 
 
@@ -103,9 +98,11 @@ async def rollout(cluster: HttpCluster, size: Size) -> list[Row]:
             before_s = cpu_s(cluster.pids())
             results = await asyncio.gather(*(pods.send(login, time.monotonic()) for _ in range(size.pods)))
             used_s = cpu_s(cluster.pids()) - before_s
+    each_ms = used_s / size.pods * 1000
+    measure = "CPU time of a simultaneous Kubernetes login with its TLS handshake"
     return [
-        Row("simultaneous Kubernetes logins", "all", _summarize(results)),
-        Row("CPU time of each, ms", "less than Vault", f"{used_s / size.pods * 1000:.1f}"),
+        _count_successes("simultaneous Kubernetes logins", results),
+        Row(measure, "less than Vault", f"{each_ms:.1f} ms", cost=each_ms, cost_ratio_max=1),
     ]
 
 
@@ -123,15 +120,24 @@ async def goodput(cluster: HttpCluster, size: Size) -> list[Row]:
         afterwards = await normal.at_rate(login, NORMAL_LOAD * capacity, 1.5 * size.seconds)
         served = sum(not result.failure and result.done_s <= end_s for result in await load)
     slow = [result for result in afterwards if result.failure or result.done_s - result.due_s > NORMAL_S]
-    recovery = f"{slow[-1].due_s - end_s if slow else 0:.1f}"
+    recovery_s = slow[-1].due_s - end_s if slow else 0
+    has_recovered = afterwards[-1] not in slow
+    recovery = f"{recovery_s:.1f}" if has_recovered else f"over {recovery_s:.1f}"
     possible = capacity * size.seconds
+    share = served / possible
+    elections = cluster.read_term() - term
     return [
         Row("capacity, AppRole logins a second", "", f"{capacity:.0f}"),
-        Row(f"goodput at {OVERLOAD} times that, relative to capacity", "at least 0.7", f"{served / possible:.2f}"),
+        Row(
+            f"goodput at {OVERLOAD} times that, relative to capacity",
+            "at least 0.7",
+            f"{share:.2f}",
+            is_met=share >= 0.7,
+        ),
         Row("attempts that got a connection, relative to capacity", "", f"{sent / possible:.1f}"),
         Row("the generator's longest lag, s", "", f"{busy.lag_s:.1f}"),
-        Row("seconds until service is normal", "at most 5", f"over {recovery}" if afterwards[-1] in slow else recovery),
-        Row("elections", "0", str(cluster.read_term() - term)),
+        Row("seconds until service is normal", "at most 5", recovery, is_met=has_recovered and recovery_s <= 5),
+        Row("elections", "0", str(elections), is_met=not elections),
     ]
 
 
@@ -158,7 +164,8 @@ def _p95_ms(results: Sequence[Result]) -> float:
     return figures("", [result.done_s - result.due_s for result in results if not result.failure], 0, 0).p95_ms
 
 
-def _summarize(results: Sequence[Result]) -> str:
+def _count_successes(measure: str, results: Sequence[Result]) -> Row:
     failures = Counter(result.failure for result in results if result.failure)
     served = f"{len(results) - failures.total()} of {len(results)}, p95 {_p95_ms(results):.0f} ms"
-    return "; ".join([served, *(f"{failure}: {count}" for failure, count in failures.items())])
+    value = "; ".join([served, *(f"{failure} ({count})" for failure, count in failures.items())])
+    return Row(measure, "all", value, is_met=not failures, cost=failures.total())

@@ -6,12 +6,15 @@ import gc
 import resource
 from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 
 import click
 import uvloop
 
+from holdfast.benchmarks import figures
+from holdfast.benchmarks.figures import Row, figures_option
 from holdfast.benchmarks.fleet.cluster import HttpCluster
-from holdfast.benchmarks.isolation.cases import CASES, Row, Size
+from holdfast.benchmarks.isolation.cases import CASES, Size
 from holdfast.benchmarks.runner import open_runner, print_progress, timed
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
@@ -33,8 +36,16 @@ from holdfast.benchmarks.servers.started_vault import StartedVault
 @click.option("--workers", default=0, type=click.IntRange(0), help="The number of workers of each Holdfast node.")
 @click.option("--seconds", default=15.0, type=click.FloatRange(1), help="The length of a load.")
 @click.option("--pods", default=1000, type=click.IntRange(1), help="The number of simultaneous logins in a rollout.")
+@figures_option
 def isolation(
-    *, names: Sequence[str], specs: Sequence[str], nodes: int, workers: int, seconds: float, pods: int
+    *,
+    names: Sequence[str],
+    specs: Sequence[str],
+    nodes: int,
+    workers: int,
+    seconds: float,
+    pods: int,
+    figures_file: Path | None,
 ) -> None:
     """Measure how an outage, a noisy tenant, a rollout and overload affect clients, in an open loop.
 
@@ -46,15 +57,19 @@ def isolation(
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     lines = [["case", "measure", "target", *specs], ["---"] * (3 + len(specs))]
     is_complete = True
+    by_server: dict[str, list[Row]] = {spec: [] for spec in specs}
     for name in names or CASES:
         columns = [_measure(name, spec, nodes, workers, Size(seconds, pods)) for spec in specs]
         is_complete &= all(columns)
+        for spec, column in zip(specs, columns, strict=True):
+            by_server[spec] += column
         measured = max(columns, key=len)
         for number, row in enumerate(measured):
             values = (rows[number].value if rows else "not measured" for rows in columns)
             lines.append([name, row.measure, row.target, *values])
     for cells in lines:
         click.echo(f"| {' | '.join(cells)} |")
+    figures.save(by_server, figures_file)
     if not is_complete:
         raise click.ClickException("the results are incomplete, because cases were aborted")
 

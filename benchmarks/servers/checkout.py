@@ -11,8 +11,8 @@ from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.client.local.node import free_ports
 
 _ROOT = Path(__file__).resolve().parents[2]
-_EXCEPT_RESULTS = (":!benchmarks/RESULTS.md", ":!benchmarks/MEASUREMENTS.md", ":!benchmarks/*.svg")
-_RELEASES = {"0.4.0": "63e784e5", "0.5.0": "bb27d465", "0.6.0": "0b0592b6", "0.7.0": "40ccea7c", "0.8.0": "75fd0783"}
+_EXCEPT_RESULTS = (":!*.md", ":!benchmarks/*.svg", ":!benchmarks/raw")
+RELEASES = {"0.4.0": "63e784e5", "0.5.0": "bb27d465", "0.6.0": "0b0592b6", "0.7.0": "40ccea7c", "0.8.0": "75fd0783"}
 
 _CREATE = """
 import sys
@@ -25,7 +25,7 @@ LocalCluster.create(Path(sys.argv[1]), int(sys.argv[2]), ports=[int(port) for po
 def check_out(ref: str, folder: Path) -> Path:
     """Extract a commit or a release into `folder`, and return the directory to prepend to PYTHONPATH."""
     done = subprocess.run(
-        ["git", "-C", str(_ROOT), "archive", "--format=tar", f"{_RELEASES.get(ref, ref)}^{{commit}}"],  # noqa: S607
+        ["git", "-C", str(_ROOT), "archive", "--format=tar", f"{RELEASES.get(ref, ref)}^{{commit}}"],  # noqa: S607
         capture_output=True,
         check=False,
     )
@@ -56,7 +56,7 @@ def environment(source: Path) -> dict[str, str]:
 
 
 def commit() -> str:
-    """Return the current commit, with `+` if more than the results has changed, or "" outside a checkout."""
+    """Return the current commit, with `+` if more than pages and results has changed, or "" outside a checkout."""
     changes = _read_git("status", "--porcelain", "--untracked-files=no", "--", *_EXCEPT_RESULTS)
     return _read_git("rev-parse", "--verify", "HEAD") + ("+" if changes else "")
 

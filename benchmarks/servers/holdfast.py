@@ -107,7 +107,6 @@ class StartedHoldfast(Holdfast):
         name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
         name += f"+{Path(python).name}" if python else ""
         folder.mkdir(parents=True)
-        self.ref = ref
         self.workers = workers
         self._folder = folder
         self.cluster = _create_cluster(folder, nodes, ref)

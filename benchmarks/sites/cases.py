@@ -12,9 +12,9 @@ from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 
+from holdfast.benchmarks.figures import Row
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
 from holdfast.benchmarks.fleet.population import HOT
-from holdfast.benchmarks.isolation.cases import Row
 from holdfast.benchmarks.processes import anonymous_mib, cpu_s
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.fixtures import MACHINES, NAME
@@ -42,29 +42,33 @@ def round_trips(site: Deployment) -> Iterator[Row]:
         "login": map(fleet.login, fleet.draw()),
         "renewal": map(fleet.renew, fleet.draw()),
     }
-    places = (("the leader", site.leader, "at most 1.3"), ("a far follower", site.far_follower, "at most 2.4"))
-    for (place, address, target), (kind, calls) in itertools.product(places, requests.items()):
+    places = (("the leader", site.leader, 1.3), ("a far follower", site.far_follower, 2.4))
+    for (place, address, trips_max), (kind, calls) in itertools.product(places, requests.items()):
         with ThreadPoolExecutor(1) as thread:
             writes = map(site.cluster.calls.put, numbers)
             others = thread.submit(site.at_rate, [site.leader], writes, OTHER_WRITES_PER_S, site.seconds)
             median_ms = site.at_rate([address], calls, PROBES_PER_S, site.seconds).latencies.percentile_ms(0.5)
             others.result()
         trips = median_ms / site.round_trip_ms
-        yield Row(f"round trips of a {kind} at {place}", "" if kind == "read" else target, f"{trips:.2f}")
+        target = "" if kind == "read" else f"at most {trips_max}"
+        measure = f"round trips of a {kind} at {place}"
+        yield Row(measure, target, f"{trips:.2f}", is_met=trips <= trips_max, cost=round(trips, 2))
 
 
 def mix(site: Deployment) -> Iterator[Row]:
     """Send the fleet mix to all nodes."""
     result = site.at_rate(site.cluster.addresses, site.fleet.traffic(changes=0.02), MIX_PER_S, 2 * site.seconds)
     latencies = "; ".join(f"{result.latencies.percentile_ms(share):.0f}" for share in (0.5, 0.95, 0.99))
-    yield Row(f"the fleet mix at {MIX_PER_S} a second on all nodes: p50; p95; p99, ms", "", latencies)
+    measure = f"the fleet mix at {MIX_PER_S} a second on all nodes: p50; p95; p99, ms"
+    yield Row(measure, "", latencies, cost=result.latencies.percentile_ms(0.95))
 
 
 def secret_ids(site: Deployment) -> Iterator[Row]:
     """Request secret IDs of one role at a far follower."""
     call = build_request(f"auth/{MACHINES}/role/{NAME}/secret-id", site.cluster.root_token, {}, "secret_id")
     result = site.saturate(site.far_follower, itertools.repeat(call), 100)
-    yield Row("secret IDs of one role a second", "twice Vault's", f"{result.operations / result.wall_s:.0f}")
+    rate = result.operations / result.wall_s
+    yield Row("secret IDs of one role a second", "twice Vault's", f"{rate:.0f}", cost=1 / rate, cost_ratio_max=0.5)
 
 
 def wrapped_reads(site: Deployment) -> Iterator[Row]:
@@ -72,7 +76,8 @@ def wrapped_reads(site: Deployment) -> Iterator[Row]:
     read = build_request(f"secret/data/{HOT}", site.fleet.token, expected="creation_path")
     call = replace(read, headers=(*read.headers, (b"x-vault-wrap-ttl", b"1h")))
     result = site.saturate(site.far_follower, itertools.repeat(call), 100)
-    yield Row("wrapped reads of one secret a second", "", f"{result.operations / result.wall_s:.0f}")
+    rate = result.operations / result.wall_s
+    yield Row("wrapped reads of one secret a second", "", f"{rate:.0f}", cost=1 / rate)
 
 
 def expiry(site: Deployment) -> Iterator[Row]:
@@ -80,7 +85,7 @@ def expiry(site: Deployment) -> Iterator[Row]:
     path = _mount_leases(site.cluster, "expiring", LEASE_TTL_S)
     first = site.cluster.write(path, _HOST)["lease_id"].rpartition("/")[2]  # a new leader expires nothing at first
     _wait(lambda: first not in _list_leases(site.cluster, path), "the first lease remained")
-    seconds = 100 * site.seconds
+    seconds = site.expiry_seconds
     expiries: dict[str, float] = {}
     lateness_s: list[float] = []
 
@@ -103,8 +108,10 @@ def expiry(site: Deployment) -> Iterator[Row]:
         load.result()
     lateness_s.sort()
     measure = f"lateness of expiry at {LEASES_PER_S} leases a second for {seconds:.0f} s: least; p95; most, s"
-    figures = (lateness_s[0], lateness_s[int(len(lateness_s) * 0.95)], lateness_s[-1])
-    yield Row(measure, "none below 0; p95 under 1", "; ".join(f"{each:.2f}" for each in figures))
+    least_s = lateness_s[0]
+    p95_s = lateness_s[int(len(lateness_s) * 0.95)]
+    value = f"{least_s:.2f}; {p95_s:.2f}; {lateness_s[-1]:.2f}"
+    yield Row(measure, "none below 0; p95 under 1", value, is_met=least_s >= 0 and p95_s < 1, cost=p95_s)
 
 
 def revocation(site: Deployment) -> Iterator[Row]:
@@ -132,7 +139,8 @@ def revocation(site: Deployment) -> Iterator[Row]:
     cluster.send_all([build_request("auth/token/revoke", root, {"token": token}) for token in tokens])
     _wait(lambda: not leases & _list_leases(cluster, path), "the leases of revoked tokens remained", pause_s=0.1)
     took_s = time.monotonic() - began_s
-    yield Row(f"a revoked token's lease remains, after a sweep of {count:,} tokens, s", "at most 3", f"{took_s:.1f}")
+    measure = f"a revoked token's lease remains, after a sweep of {count:,} tokens, s"
+    yield Row(measure, "at most 3", f"{took_s:.1f}", is_met=took_s <= 3, cost=round(took_s, 1))
 
 
 def watches(site: Deployment) -> Iterator[Row]:
@@ -155,15 +163,17 @@ def watches(site: Deployment) -> Iterator[Row]:
         before_s = cpu_s(pids)
         watchers.await_event(CHANGE, idle_s)  # receives the heartbeats
         measure = f"{count:,} watches of {site.fleet.size.secrets_each + 1} secrets: the idle node's share of a core"
-        yield Row(measure, "at most 8%", f"{(cpu_s(pids) - before_s) / idle_s:.1%}")
-        yield Row("the memory that they add, MiB", "at most 130", f"{anonymous_mib(pids) - before_mib:.0f}")
+        share = (cpu_s(pids) - before_s) / idle_s
+        yield Row(measure, "at most 8%", f"{share:.1%}", is_met=share <= 0.08)
+        added_mib = anonymous_mib(pids) - before_mib
+        yield Row("the memory that they add, MiB", "at most 130", f"{added_mib:.0f}", is_met=added_mib <= 130)
         cluster.write("sys/mounts/unrelated", {"type": "transit"})
         began_s = time.monotonic()
         cluster.write(f"secret/data/{HOT}", {"data": {"password": "changed"}})
         if len(watchers.await_event(CHANGE, WAIT_S_MAX)) < count:
             raise ServerError(f"some watches got no event within {WAIT_S_MAX:.0f} s")
         took_s = time.monotonic() - began_s
-    yield Row("a change reaches them all after an unrelated mount, s", "at most 1", f"{took_s:.2f}")
+    yield Row("a change reaches them all after an unrelated mount, s", "at most 1", f"{took_s:.2f}", is_met=took_s <= 1)
 
 
 CASES = {

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import click
 
-from holdfast.benchmarks import results_page
+from holdfast.benchmarks import figures, results_page
+from holdfast.benchmarks.figures import Row, figures_option
 from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.fleet.population import TARGET_SIZE, Fleet, Identities, sign_identities
-from holdfast.benchmarks.isolation.cases import Row
 from holdfast.benchmarks.processes import others_cpu_s
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.runner import Runner, open_runner, print_progress, timed
@@ -66,6 +66,8 @@ class Column:
     type=click.FloatRange(0.1),
     help="The length of a short load. Leases are issued for 100 times as long, and watches are idle for 20.",
 )
+@click.option("--expiry-seconds", type=click.FloatRange(0.1), help="Issue leases for this long instead.")
+@figures_option
 @click.option(
     "--write", "page_file", type=click.Path(path_type=Path, dir_okay=False), help="Replace this results page's section."
 )
@@ -76,6 +78,8 @@ def sites(
     round_trip_ms: float,
     tokens: int,
     seconds: float,
+    expiry_seconds: float | None,
+    figures_file: Path | None,
     page_file: Path | None,
 ) -> None:
     """Measure five nodes in three distant sites, with a fleet of services. Needs root.
@@ -98,10 +102,21 @@ def sites(
             with open_runner() as runner:
                 network = runner.start(Network)
                 fleet = _load(_start(runner, spec, network), size, identities)
-                site = Deployment(fleet, network, round_trip_ms=round_trip_ms, seconds=seconds)
+                site = Deployment(
+                    fleet,
+                    network,
+                    round_trip_ms=round_trip_ms,
+                    seconds=seconds,
+                    expiry_seconds=expiry_seconds or 100 * seconds,
+                )
                 columns.append(_measure(site, [name for name in CASES if name in (names or CASES)]))
         machine = replace(run.describe_machine(), other_cores=max(column.other_cores for column in columns))
-    is_standard = (round_trip_ms, tokens, seconds) == (ROUND_TRIP_MS, TARGET_SIZE.tokens, SECONDS)
+    is_standard = (round_trip_ms, tokens, seconds) == (
+        ROUND_TRIP_MS,
+        TARGET_SIZE.tokens,
+        SECONDS,
+    ) and not expiry_seconds
+    figures.save({column.title: column.rows for column in columns}, figures_file)
     aborted = [sentence for column in columns for sentence in column.aborted]
     paragraphs = [
         "## Five nodes in three sites",
@@ -156,13 +171,13 @@ def _measure(site: Deployment, names: Sequence[str]) -> Column:
             print_progress(column.aborted[-1])
         other_cores = (others_cpu_s() - others_before_s) / max(1.0, time.monotonic() - began_s)
         column.other_cores = max(column.other_cores, other_cores)
-    column.rows.append(Row("elections", "0", str(cluster.read_term() - term)))
+    elections = cluster.read_term() - term
+    column.rows.append(Row("elections", "0", str(elections), is_met=not elections))
     return column
 
 
 def _tabulate(columns: Sequence[Column]) -> str:
     measures = {row.measure: row.target for column in columns for row in column.rows}
     values = [{row.measure: row.value for row in column.rows} for column in columns]
-    lines = [["measure", "target", *(column.title for column in columns)], ["---"] * (2 + len(columns))]
-    lines += [[measure, target, *(each.get(measure, "-") for each in values)] for measure, target in measures.items()]
-    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
+    rows = ([measure, target, *(each.get(measure, "-") for each in values)] for measure, target in measures.items())
+    return results_page.format_table(["measure", "target", *(column.title for column in columns)], rows)

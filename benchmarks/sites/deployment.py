@@ -15,13 +15,19 @@ NODES = 5
 
 
 class Deployment:
-    """seconds: the length of a short load. leader, far_follower: API addresses."""
+    """seconds: the length of a short load. expiry_seconds: how long leases are issued.
 
-    def __init__(self, fleet: Fleet, network: Network, *, round_trip_ms: float, seconds: float) -> None:
+    leader, far_follower: API addresses.
+    """
+
+    def __init__(
+        self, fleet: Fleet, network: Network, *, round_trip_ms: float, seconds: float, expiry_seconds: float
+    ) -> None:
         self.fleet = fleet
         self.cluster = fleet.cluster
         self.round_trip_ms = round_trip_ms
         self.seconds = seconds
+        self.expiry_seconds = expiry_seconds
         self.leader = self.cluster.find_leader()
         nodes = sorted(self.cluster.started.cluster.nodes, key=lambda node: node.api_address != self.leader)
         self.far_follower = nodes[-1].api_address

@@ -121,7 +121,7 @@ def render(directory: Path, run: Comparison, *options: str) -> Result:
         ({"fleet": replace(FLEET, nodes=1)}, OTHER_CONDITIONS),
         ({"fleet": replace(FLEET, vault_mode=False)}, OTHER_CONDITIONS),
         ({"plan": replace(PUBLISHED_PLAN, rounds=4)}, OTHER_CONDITIONS),
-        ({"plan": replace(PUBLISHED_PLAN, seconds=3.0)}, OTHER_CONDITIONS),
+        ({"plan": replace(PUBLISHED_PLAN, seconds=2.0)}, OTHER_CONDITIONS),
     ],
 )
 def test_first_line_warns_of_a_run_that_must_not_be_published(
@@ -197,7 +197,7 @@ def test_summary_follows_the_measurements(tmp_path: Path, cpu_s: float, ratio: s
     assert "| a JWT login | - | - | - | - | - | ratio 0.45: not measured |" in page["How fast"]
     source = "[Fleet](MEASUREMENTS.md#fleet) | 01234567 |"
     assert (f"| a write | CPU time | {source}" in page["Where Vault wins"]) is loses
-    assert (f"| CPU time of a write | at most 0.45 | 1.5 of Vault's | {source}" in page["Missed targets"]) is loses
+    assert "CPU time of a write" not in page["Other missed targets"]
 
 
 def test_summary_states_idle_cpu_time_as_a_share_of_a_core(tmp_path: Path) -> None:
@@ -218,20 +218,12 @@ def test_summary_shows_periodic_work_that_the_median_omits(tmp_path: Path) -> No
     assert "| three nodes at rest | CPU time with periodic work |" in page["Where Vault wins"]
 
 
-def test_summary_names_the_targets_that_no_run_judges(tmp_path: Path) -> None:
-    page = summarize(tmp_path, run_of(put_series("holdfast", 1.0), put_series("vault", 4.0)))
-    unjudged = page["Missed targets"].partition("No published run")[2]
-    assert "CPU time of a list;" in unjudged
-    assert "CPU time of a write;" not in unjudged
-    assert "growth of" not in unjudged
-
-
 def test_summary_keeps_the_missed_targets_and_warnings_of_other_benchmarks(tmp_path: Path) -> None:
     table = "| measure | target | measured | |\n|---|---|---|---|\n| lag, s | at most 1 | 3 | **FAIL** |"
     (tmp_path / "MEASUREMENTS.md").write_text(f"## Sites\n\n{BUSY} Measured at commit fedcba9876.\n\n{table}\n")
     page = summarize(tmp_path, run_of(put_series("holdfast", 1.0)))
     assert BUSY in page
-    assert "| lag, s | at most 1 | 3 | [Sites](MEASUREMENTS.md#sites) | fedcba98 |" in page["Missed targets"]
+    assert "| lag, s | at most 1 | 3 | [Sites](MEASUREMENTS.md#sites) | fedcba98 |" in page["Other missed targets"]
 
 
 def test_results_and_other_load_are_reported_before_a_later_workload_crashes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -275,9 +267,9 @@ def test_worker_targets_judge_the_cluster_with_workers_and_are_omitted_without_i
 
     single = [series(name, "holdfast", 2.0) for name in ("get-fleet", "put-everywhere")]
     parallel = [series(name, "holdfast+workers", 2.5) for name in ("get-fleet", "put-everywhere")]
-    release = [series("get-fleet", "holdfast@0.8.0", 3.0), series("get-fleet", "holdfast@0.8.0+workers", 6.0)]
-    run = run_of(*single, *parallel, *release)
-    assert verdict(run, "factor by which workers").measured == pytest.approx(1.25 / 2)
+    run = run_of(*single, *parallel)
+    (factor,) = targets.evaluate_run([targets.Target("factor", "get-fleet", "workers_ratio", at_most=2)], run)
+    assert factor.measured == pytest.approx(1.25)
     assert verdict(run, "the leader's main loop, share of a write").measured == pytest.approx(0.2)
     listed = targets.evaluate_run(targets.read(targets.DEFAULT), run_of(*single))
     assert {(each.target.server, each.target.workload) for each in listed} == {("", "all")}
