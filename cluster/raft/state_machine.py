@@ -39,8 +39,11 @@ from holdfast.storage.store import Store
 REQUEST_WINDOW_MS = 120_000
 """How long a request id is retained, in cluster time. Retries must arrive well within it; core rejects older ones."""
 
-PRUNED_PER_APPLY_MAX = 1024
-"""Maximum number of expired request records removed per apply."""
+PRUNED_BACKLOG_MAX = 16
+"""An apply removes at most this many expired request records more than twice the number that it adds.
+
+The records of a burst expire together, and removing them all at once would delay the writes that follow.
+"""
 
 DATA = b"d"
 _REQUEST = b"r"
@@ -300,10 +303,11 @@ class StateMachine:
         if self._pruned_to >= end:
             return []
         scan = self._store.scan(self._pruned_to, end)
-        index_keys = [index_key for index_key, _ in islice(scan, PRUNED_PER_APPLY_MAX)]
+        limit = PRUNED_BACKLOG_MAX + 2 * len(renewed)
+        index_keys = [index_key for index_key, _ in islice(scan, limit)]
         # Records added by this apply may already be expired, if its entries span more than the window.
         added = (_REQUEST_TIME + _U64.pack(time_ms) for time_ms, _ in renewed.values())
-        self._pruned_to = min(index_keys[-1] if len(index_keys) == PRUNED_PER_APPLY_MAX else end, *added, end)
+        self._pruned_to = min(index_keys[-1] if len(index_keys) == limit else end, *added, end)
         for index_key in index_keys:
             keys.append(index_key)
             request_key = index_key[9:]
