@@ -195,11 +195,14 @@ RoleListener = Callable[["ConsensusStatus"], None]
 class Consensus(Protocol):
     """A replicated state machine over opaque batches. All methods are called from the event-loop thread."""
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         """Commit a batch, and return once it is durable on a quorum and applied locally.
 
         stable_at: the result of `stable_position` for records that the batch depends on without a precondition. The
             batch conflicts if anything was proposed or applied since.
+        may_wait: nothing else waits for this batch, so it may be delayed by `Timing.gather_s` to share a log entry.
 
         Raises NotLeader (nothing was appended), Overloaded (the queue is full, or the batch was still queued after
         `timeout_s`; nothing was appended), InvalidArgument (over MAX_BATCH_BYTES) or OutcomeUnknown (leadership was

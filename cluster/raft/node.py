@@ -7,8 +7,8 @@ Syncs run sequentially in one worker thread. After the first Fatal, all waiters 
 An entry costs each node one message in, one message out, a sync in the worker thread and a tick, however many writes
 share it. Therefore:
 - Writes share entries. While an entry is being replicated, new proposals wait for the next one (`groups_in_flight`),
-  unless they fill an entry. A single writer never waits; concurrent writers wait at most for the sync that they would
-  have queued behind. Only a leader whose quorum is far pipelines entries (DESIGN.md, "Distance").
+  unless they fill an entry. Occasional writes also wait for each other (DESIGN.md, "Sharing entries"). Only a leader
+  whose quorum is far pipelines entries (DESIGN.md, "Distance").
 - Ticks run only when there is work. A heartbeat, or an acknowledgement of a committed entry, triggers none.
 - Maintenance is deferred (`_maintain`) and runs at most every 10 ms: autopilot, compaction, state comparison, snapshots
   and scrubbing. Infrequent events request it immediately (`_request_maintenance`). Once all members have all entries,
@@ -387,7 +387,9 @@ class RaftNode:
 
     # Consensus
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         if self._exclusion.holder is not None:
             timeout_s = await self._exclusion.wait_for_turn(timeout_s=timeout_s)
         machine = self._running()
@@ -398,7 +400,7 @@ class RaftNode:
         encoded = admit(batch)
         future: asyncio.Future[Outcome] = self._loop.create_future()
         try:
-            proposal = machine.propose(encoded, lambda result: resolve_future(future, result), batch.written)
+            proposal = machine.propose(encoded, partial(resolve_future, future), batch.written, may_wait=may_wait)
             return await self._within(future, timeout_s, proposal.abandon)
         except Overloaded:
             self.on_write_limit()

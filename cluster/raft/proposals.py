@@ -22,6 +22,14 @@ from holdfast.proto.errors import HoldfastError, NotLeader, OutcomeUnknown, Over
 OnDone = Callable[[Outcome | HoldfastError], None]
 """A callback that receives a proposal's outcome, exactly once."""
 
+GATHERED_MAX = 8
+"""This many proposals wait for no others, because each one's share of an entry's cost is already small."""
+
+OVERLAP_MIN = 0.25
+"""Proposals are gathered only while more than this share of the recent ones found another one pending."""
+
+_OVERLAP_WEIGHT = 1 / 8
+
 
 class Proposal:
     """An encoded batch and its waiter. `writes` lists the keys it writes; `taken` is set when it leaves the queue."""
@@ -83,6 +91,10 @@ class Proposals:
         self._being_written: Counter[bytes] = Counter()
         self.added = 0
         """The total number of proposals added."""
+        self._all_may_wait = True
+        """Whether every proposal since the queue was last empty may wait."""
+        self._overlap = 0.0
+        """The moving average of whether a proposal found another one pending."""
 
     @property
     def queued(self) -> int:
@@ -107,17 +119,33 @@ class Proposals:
             or self._queue_bytes >= self._group_bytes
         )
 
+    @property
+    def is_gathering(self) -> bool:
+        """Whether the queued proposals should wait for others, even if they are due.
+
+        Writes that seldom overlap, such as those of a single writer, would wait in vain.
+        """
+        return (
+            self._all_may_wait
+            and self._overlap > OVERLAP_MIN
+            and 0 < len(self._queue) < min(GATHERED_MAX, self._group_count)
+            and self._queue_bytes < self._group_bytes
+        )
+
     def write_any(self, keys: Iterable[bytes]) -> bool:
         """Return whether a queued or unapplied batch writes any of the keys, even if its waiter has timed out."""
         return not self._being_written.keys().isdisjoint(keys)
 
-    def add(self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = ()) -> Proposal:
+    def add(self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = (), *, may_wait: bool = False) -> Proposal:
         """Queue a batch that writes some keys. Raises Overloaded when the queue is full."""
         full = self._queue_bytes + len(encoded) > self._queue_bytes_max and self._queue
         if len(self._queue) >= self._queue_count or full:
             raise Overloaded("the write queue is full; nothing was changed; back off and try again")
         proposal = Proposal(encoded, on_done, writes)
         self.added += 1
+        self._all_may_wait = may_wait and (self._all_may_wait or not self._queue)
+        overlaps = 1.0 if self._queue or self._appended else 0.0
+        self._overlap += (overlaps - self._overlap) * _OVERLAP_WEIGHT
         for key in writes:
             self._being_written[key] += 1
         self._queue.append(proposal)

@@ -294,7 +294,9 @@ class Raft(Chassis):
 
     # Inputs
 
-    def propose(self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = ()) -> Proposal:
+    def propose(
+        self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = (), *, may_wait: bool = False
+    ) -> Proposal:
         """Queue an encoded batch. `writes` must list every key that it writes (see `stable_position`).
 
         Raises NotLeader, Overloaded, or the Fatal that stopped this node.
@@ -302,8 +304,10 @@ class Raft(Chassis):
         self._check_usable()
         if self.role is not Role.LEADER:
             raise not_leader(self.leader_id)
-        proposal = self.proposals.add(encoded, on_done, writes)
-        if self.proposals.due or (self.proposals.queued == 1 and self._pipeline_due_s < float("inf")):
+        proposal = self.proposals.add(encoded, on_done, writes, may_wait=may_wait)
+        due_s = self._append_due_s
+        needs_timer = self.proposals.queued == 1 and due_s < float("inf")
+        if needs_timer or due_s <= self._clock():
             self._wake()
         return proposal
 
@@ -452,7 +456,7 @@ class Raft(Chassis):
     @property
     def due_s(self) -> float:
         """When the next tick is due if nothing calls `wake`."""
-        due_s = self._election_due_s if self.leadership is None else min(self.leadership.due_s, self._pipeline_due_s)
+        due_s = self._election_due_s if self.leadership is None else min(self.leadership.due_s, self._append_due_s)
         rest_s = 0.0 if self._maintenance_active or self.barriers.count else self._timing.rest_s
         return min(due_s, self._maintenance_due_s + rest_s)
 
@@ -1483,17 +1487,21 @@ class Raft(Chassis):
         self.commit = leadership.commit = max(self.commit, leadership.committable())
 
     @property
-    def _pipeline_due_s(self) -> float:
-        """When the queued proposals are appended even if earlier entries are still in flight."""
+    def _append_due_s(self) -> float:
+        """When the queued proposals are appended. Infinite if there are none, or if they wait for an entry's commit."""
         proposals = self.proposals
-        if self.leadership is None or not proposals.queued or proposals.in_flight >= self._limits.groups_pipelined:
+        if self.leadership is None or not proposals.queued:
+            return float("inf")
+        if proposals.due:
+            return self._group_appended_s + (self._timing.gather_s if proposals.is_gathering else 0.0)
+        if proposals.in_flight >= self._limits.groups_pipelined:
             return float("inf")
         return self._group_appended_s + self.leadership.pipeline_interval_s
 
     def _append_proposals(self, leadership: Leadership, now_s: float) -> None:
         appended_bytes = 0
         while (
-            (self.proposals.due or now_s >= self._pipeline_due_s)
+            now_s >= self._append_due_s
             and not leadership.transferring
             and not self.restores.holds_proposals(self.applied)
             and self.proposals.uncommitted_bytes < self._limits.uncommitted_bytes

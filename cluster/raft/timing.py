@@ -63,6 +63,7 @@ class Timing:
     state_compare_s: the interval between comparisons of the replicas' state digests.
     scrub_interval_s, scrub_bytes_per_s: the pause between scrub passes, and their read rate.
     server_stabilization_s: the default for how long a learner must be healthy before it is promoted.
+    gather_s: how long after an entry the proposals that may wait are gathered for the next one.
     commit_lag_s: how long a new commit index waits for the next entries before it is announced separately.
     tick_s: the minimum interval between runs of maintenance work.
     rest_s: how much longer maintenance may wait while the node is idle.
@@ -101,7 +102,8 @@ class Timing:
     scrub_interval_s: float = 86_400.0
     scrub_bytes_per_s: int = 4 * MIB
     server_stabilization_s: float = 0.0
-    commit_lag_s: float = 0.005
+    gather_s: float = 0.01
+    commit_lag_s: float = 0.02
     tick_s: float = 0.01
     rest_s: float = 0.25
 

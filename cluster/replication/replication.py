@@ -208,7 +208,9 @@ class Replication:
             return True
         return following.superseded is None and bookmark is not None and bookmark.epoch == following.epoch.id
 
-    async def commit_write(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def commit_write(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         """Commit a batch that this cluster evaluated, together with the paths filter updates that it requires.
 
         Raise Unavailable if this cluster may not write (see `check`).
@@ -221,7 +223,7 @@ class Replication:
         ):
             batch, _ = await self.amend_filters(batch, "")
         proposer = self.shared_writes if self.state_tracker.secondary else self._raft
-        return await proposer.propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+        return await proposer.propose(batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=may_wait)
 
     def reject(self) -> None:
         """Raise the error with which a DR secondary rejects requests."""

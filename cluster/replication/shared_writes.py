@@ -142,13 +142,15 @@ class SharedWrites:
         except (TimeoutError, OutcomeUnknown):
             raise Unavailable("the primary did not respond in time, and nothing was changed: retry") from None
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         """Commit the shared part of a batch at the primary, and then the local part here. Raise OutcomeUnknown if only
         the first is committed; a retry under the same request id then commits the second."""
         del stable_at  # refers to this cluster's log, not the primary's
         shared, own = split(batch)
         if not (shared.puts or shared.deletes):
-            return await self._raft.propose(own, timeout_s=timeout_s)
+            return await self._raft.propose(own, timeout_s=timeout_s, may_wait=may_wait)
         self._check_leads()
         if self._is_above_primary_level:
             raise Unavailable(

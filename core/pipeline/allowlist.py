@@ -59,3 +59,8 @@ def is_listed(endpoint: tuple[str, str], operation: Operation) -> bool:
     """Return whether any process may run an operation. endpoint: the engine type and the path pattern."""
     engine, pattern = endpoint
     return operation in ROUTES.get(engine, {}).get(pattern, ())
+
+
+def may_issue_certificate(path: str) -> bool:
+    """Return whether a path may be a listed route of PKI or SSH, whose keys and signatures cost more than a write."""
+    return "/issue/" in path or "/sign/" in path

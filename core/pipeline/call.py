@@ -83,6 +83,7 @@ class Limits:
     writes_max: concurrent writes that hold or wait for an object lock.
     waiters_max: writes that wait for the same object.
     attempts_max: evaluations of a request that keeps conflicting.
+    near_writes_max: a near follower forwards occasional writes while at most this many writes are in flight.
     far_writes_max: a far follower forwards writes while fewer are in flight. It evaluates further ones itself, so that
         a burst does not queue for the leader's CPU.
     forwarded_reads_max: concurrent reads that a follower with a slow disk forwards. Further ones wait for the disk.
@@ -97,6 +98,7 @@ class Limits:
     writes_max: int = 4096
     waiters_max: int = 512
     attempts_max: int = 16
+    near_writes_max: int = 8
     far_writes_max: int = 32
     forwarded_reads_max: int = 512
     hand_over_s: float = 2.0
@@ -215,6 +217,8 @@ class Call(msgspec.Struct, eq=False):
     """The MFA proof or approval that the request has obtained, or None."""
     route: Route | None = None
     """The route that the request was last resolved to."""
+    is_occasional: bool = False
+    """The write does not closely follow another of its writer (`sequential_writers.py`)."""
     network_rule_counted: bool = False
     counted_steps: dict[int, set[Hashable]] | None = None
     """The rate limit buckets that have counted each object of a delegating handler."""

@@ -20,6 +20,7 @@ from holdfast.core.pipeline.call import Call, CallKind, Evaluated, HandOver, Lim
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.follow_up import FollowUp, FollowUpFailed
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
+from holdfast.core.pipeline.sequential_writers import SequentialWriters
 from holdfast.core.shares.backlog import LoginBacklog
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -74,6 +75,8 @@ class Proposal(NamedTuple):
     """See `Evaluated`."""
     passes_fence: bool = False
     """A fenced primary may confirm the preconditions."""
+    may_wait: bool = False
+    """See `Consensus.propose`."""
 
 
 @dataclass(eq=False, repr=False)
@@ -90,6 +93,7 @@ class Committer:
     check_fence: Callable[[], None]
     """Raises Unavailable while `stop-writes-after` forbids this cluster to write."""
     logins: LoginBacklog = field(default_factory=LoginBacklog, kw_only=True)
+    writers: SequentialWriters = field(default_factory=SequentialWriters, init=False)
 
     def transaction(self) -> Transaction:
         """Begin a transaction on the local state. Raises Sealed."""
@@ -252,8 +256,15 @@ class Committer:
         fitted = batch if recorder is None else recorder.fit(batch)
         if evaluated.passes_fence and evaluated.needs_entry:
             fitted = TokenRevocation(*msgspec.structs.astuple(fitted))
+        is_contended = self.writers.record_object(lock_key, self.runtime.monotonic()) or txn is not begun
         proposal = Proposal(
-            fitted, stable_at, lock_key, evaluated.needs_entry, evaluated.decided_s, passes_fence=evaluated.passes_fence
+            fitted,
+            stable_at=stable_at,
+            lock_key=lock_key,
+            needs_entry=evaluated.needs_entry,
+            decided_s=evaluated.decided_s,
+            passes_fence=evaluated.passes_fence,
+            may_wait=call.is_occasional and not is_contended,
         )
         proposing = self._propose(call, proposal)
         match await (self.logins.track(proposing) if _is_local_login(call) else proposing):
@@ -304,7 +315,9 @@ class Committer:
         batch = proposal.batch
         stable_at = proposal.stable_at
         if proposal.needs_entry or batch.written or batch.ranges:
-            return await self.consensus.propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+            return await self.consensus.propose(
+                batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=proposal.may_wait
+            )
         if not self.consensus.current():
             await self.consensus.read_barrier(timeout_s=timeout_s)
         if not self.consensus.leads():

@@ -31,6 +31,7 @@ from msgspec.structs import replace
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.pipeline import idempotency
 from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.allowlist import may_issue_certificate
 from holdfast.core.pipeline.call import Call, CallKind, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink
@@ -102,6 +103,7 @@ class Dispatcher:
     async def write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. begun: a transaction to continue, if its reads are still valid."""
         began_s = self.intake.runtime.monotonic()
+        call.is_occasional = not self.intake.committer.writers.record_writer(call.request, began_s)
         self._writes += 1
         try:
             return await self._attempt(call, begun)
@@ -127,7 +129,7 @@ class Dispatcher:
     async def _attempt(self, call: Call, begun: Transaction | None) -> Response:
         """Commit here or through the leader. Retry until the deadline as long as nothing was appended."""
         if self.main is not None:
-            if not (self.main.accepts_batches and _may_run_remotely(call)) or self._is_forwarding_faster():
+            if not (self.main.accepts_batches and _may_run_remotely(call)) or self._is_forwarding_faster(call):
                 raise HandOver
             return await self.commit(call, self.remote, begun)
         node_id = self.intake.node_id
@@ -150,7 +152,7 @@ class Dispatcher:
                 raise NotLeader("this node is not the leader", details={"leader_id": leader_id})
             elif not leader_id:
                 raise NoLeader("no leader is known: an election is in progress or quorum is lost; retry the request")
-            elif may_submit and not self._is_forwarding_faster() and await self.link.can_submit():
+            elif may_submit and not self._is_forwarding_faster(call) and await self.link.can_submit():
                 call.is_remote = True
                 try:
                     return await self.commit(call, self.remote, begun)
@@ -177,10 +179,16 @@ class Dispatcher:
             self.intake.gate()
         raise AssertionError("unreachable code: the write retry loop ends only by returning or raising")
 
-    def _is_forwarding_faster(self) -> bool:
+    def _is_forwarding_faster(self, call: Call) -> bool:
         """Return whether the read barrier before an evaluation here costs more than the leader's evaluation."""
         consensus = self.intake.consensus
-        return consensus.has_slower_disk() or (consensus.is_far() and self._writes <= self.limits.far_writes_max)
+        if consensus.has_slower_disk():
+            return True
+        if consensus.is_far():
+            return self._writes <= self.limits.far_writes_max
+        if self.main is not None or not call.is_occasional:
+            return False
+        return self._writes <= self.limits.near_writes_max and not may_issue_certificate(call.request.path)
 
     async def commit(self, call: Call, path: WritePath, begun: Transaction | None = None) -> Response:
         """Commit a write and audit its outcome. Once an audited write is proposed, its caller cannot cancel it."""

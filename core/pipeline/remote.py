@@ -57,7 +57,14 @@ class RemoteCommitter(Committer):
         expires_s = min(self.runtime.wall_clock() + timeout_s, proposal.decided_s + DECISION_AGE_S_MAX)
         needs_primary = call.route is None or _is_replicated(call.route)
         submission = Submission(
-            proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, expires_s, needs_primary
+            proposal.batch,
+            lock_key=proposal.lock_key,
+            needs_entry=proposal.needs_entry,
+            encryptions=encryptions,
+            timeout_s=timeout_s,
+            expires_s=expires_s,
+            needs_primary=needs_primary,
+            may_wait=proposal.may_wait,
         )
         payload = sign(submission, barrier, self.node_id)
         barrier.unreported_encryptions -= encryptions

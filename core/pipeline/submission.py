@@ -26,7 +26,7 @@ UNLOCKED_BATCHES_MAX = 4096
 
 
 class Submission(Redacted, frozen=True, array_like=True):
-    """A batch with all its preconditions. `lock_key` and `needs_entry` are those of `Proposal`."""
+    """A batch with all its preconditions. `lock_key`, `needs_entry` and `may_wait` are those of `Proposal`."""
 
     batch: Batch
     lock_key: str
@@ -38,6 +38,7 @@ class Submission(Redacted, frozen=True, array_like=True):
     """The time on the leader's clock after which the evaluation is too old, in case the message is delayed."""
     needs_primary: bool = True
     """On a performance secondary, the write must be confirmed by the primary, whatever its batch changes."""
+    may_wait: bool = False
 
 
 _decode = msgspec.msgpack.Decoder(Submission).decode
@@ -112,8 +113,9 @@ class BatchReceiver:
         if queues.has_reservations and queues.reservations_against(None, batch.written):
             return REJECTED
         self._check_disk_space()
+        proposal = Proposal(batch, needs_entry=submission.needs_entry, may_wait=submission.may_wait)
         async with self._locks.hold(lock_key) if lock_key else self._slots.hold(str(id(batch))):
-            outcome = await self._committer.order(Proposal(batch, needs_entry=submission.needs_entry), timeout_s)
+            outcome = await self._committer.order(proposal, timeout_s)
         if not isinstance(outcome, Conflicted):  # otherwise the sender reports them again
             barrier.count_encryptions(submission.encryptions)
         return outcome

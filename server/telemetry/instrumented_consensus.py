@@ -50,7 +50,9 @@ class InstrumentedConsensus(Consensus):
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
         """If set, replaces the lookup of a retried request's recorded response while this cluster replicates."""
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         if self.check is not None:
             self.check(batch)
         started = self._runtime.monotonic()
@@ -58,7 +60,7 @@ class InstrumentedConsensus(Consensus):
         outcome = None
         try:
             propose = self.propose_remotely or self._inner.propose
-            outcome = await propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+            outcome = await propose(batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=may_wait)
             label = type(outcome).__name__.upper()
             return outcome
         except HoldfastError as error:

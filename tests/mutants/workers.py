@@ -94,9 +94,8 @@ MUTANTS = (
         Edit(
             "core/pipeline/remote.py",
             "RemoteCommitter._send",
-            "Submission(proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, "
-            "expires_s, needs_primary)",
-            "Submission(proposal.batch, '', proposal.needs_entry, encryptions, timeout_s, expires_s, needs_primary)",
+            "proposal.lock_key",
+            "''",
         ),
         _unit("a_worker_does_not_overtake_a_write_that_holds_the_lock_of_the_object"),
     ),

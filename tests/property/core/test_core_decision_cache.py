@@ -41,9 +41,11 @@ class Log(LocalConsensus):
         self.waiting: deque[tuple[str, Batch, asyncio.Future[Outcome]]] = deque()
         self.took_effect: list[str] = []
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         if not self.holds:
-            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=may_wait)
         task = asyncio.current_task()
         assert task is not None
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()

@@ -22,12 +22,14 @@ class CrashingConsensus(LocalConsensus):
     crash_in: int | None = None
     crash_after = False
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         if self.crash_in is None:
-            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=may_wait)
         self.crash_in -= 1
         if self.crash_in >= 0:
-            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=may_wait)
         if self.crash_after:
             self.apply(batch)
         self.stopped = True

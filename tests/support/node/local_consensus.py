@@ -207,7 +207,9 @@ class LocalConsensus:
 
     # --- the protocol
 
-    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def propose(
+        self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> Outcome:
         assert timeout_s > 0
         self._check_running()
         if stable_at is not None and stable_at != self._moment:

@@ -28,6 +28,8 @@ from holdfast.server.members.forwarding import CORE_BATCH, CORE_REQUEST
 
 NAMES = ("n1", "n2", "n3")
 SECRETS = ("a", "b", "c")
+ADDRESSES = ("", "", "10.0.0.1:1", "", "10.0.0.2:1")
+"""The clients' addresses, in turn. A write without one is never occasional, so a near follower evaluates it."""
 
 
 class PausingNetwork(Network):
@@ -58,6 +60,7 @@ class Simulation:
         self._clock = asyncio.get_running_loop().time
         self._history: dict[str, list[Operation]] = defaultdict(list)
         self._values = itertools.count()
+        self._addresses = itertools.cycle(ADDRESSES)
         self._tokens: list[str] = []
         self._is_over = False
         self.seen = Counter[str]()
@@ -106,7 +109,8 @@ class Simulation:
         self._login = {"role_id": role.data["role_id"], "secret_id": secret.data["secret_id"]}
 
     async def _send(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:
-        more = {"token": self._root, "node_retries": self._rng.random() < 0.5} | more
+        address = next(self._addresses)
+        more = {"token": self._root, "node_retries": self._rng.random() < 0.5, "remote_address": address} | more
         return await self._choose_target().request(operation, path, data, **more)
 
     async def _until_done(self, *request: Any, **more: Any) -> Response:

@@ -213,7 +213,8 @@ class Front:
         if batch.puts:
             self.room.check(self.process.machine.log.configurations.voters)
         left_s = (idempotency.PROPOSE_AGE_MS_MAX - age_ms) / 1000 / PACE
-        proposal = self.process.machine.propose(admit(batch), on_done)
+        machine = self.process.machine
+        proposal = machine.propose(admit(batch), on_done, may_wait=machine.proposals.added % 4 != 0)
         self._call_later(min(WRITE_S, left_s), proposal.abandon)
 
     def evaluate(self, keys: Sequence[bytes]) -> Found:

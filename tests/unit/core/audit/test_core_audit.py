@@ -260,7 +260,9 @@ async def test_an_audit_that_fails_hides_neither_an_unknown_outcome_nor_a_fatal_
     device.failing_from = 1
     node, _ = await audited(device)
 
-    async def propose(batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> NoReturn:
+    async def propose(
+        batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+    ) -> NoReturn:
         raise error
 
     node.consensus.propose = propose  # type: ignore[method-assign]

@@ -152,9 +152,9 @@ async def test_writing_read_is_not_proposed_after_idempotency_window() -> None:
     allowed_s: list[float] = []
     propose = node.consensus.propose
 
-    async def noted(batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
+    async def noted(batch: Batch, *, timeout_s: float, **options) -> Outcome:
         allowed_s.append(timeout_s)
-        return await propose(batch, timeout_s=timeout_s, stable_at=stable_at)
+        return await propose(batch, timeout_s=timeout_s, **options)
 
     node.consensus.propose = noted  # type: ignore[method-assign]
     asked = node.request("read", "c/next", request_id=request_id(1, age_ms=50_000), timeout_s=90.0)

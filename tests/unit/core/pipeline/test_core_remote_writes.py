@@ -329,6 +329,30 @@ async def test_a_follower_audits_its_writes_and_forwards_those_that_it_cannot_au
     assert not pair.outcomes
 
 
+async def test_the_leader_audits_an_occasional_write_once_with_the_address_of_its_client() -> None:
+    on_leader, on_follower = RecordingAuditDevice(), RecordingAuditDevice()
+    pair = await Pair(follower_audit=AuditBroker([on_follower]), audit=AuditBroker([on_leader])).start()
+    on_leader.entries.clear()
+    await pair.follower.ask("update", SECRET, PUT, remote_address="192.0.2.7:4000")
+    recorded = [(entry.type, entry.remote_address, entry.forwarded_by) for entry in on_leader.entries]
+    assert recorded == [("request", "192.0.2.7:4000", "node-2"), ("response", "192.0.2.7:4000", "node-2")]
+    assert (on_follower.entries, pair.outcomes) == ([], [])
+
+
+async def test_a_follower_issues_an_occasional_certificate_itself() -> None:
+    pair = await Pair(engines=[SshEngine()]).start()
+    await pair.leader.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+    await pair.leader.ask("update", "ssh/config/ca", {"key_type": "ed25519"})
+    await pair.leader.ask(
+        "update",
+        "ssh/roles/r",
+        {"key_type": "ca", "allow_user_certificates": True, "default_user": "a", "allowed_users": "a"},
+    )
+    more = {"remote_address": "192.0.2.7:4000", "wrap_ttl_s": 60}  # the wrapping makes it a write
+    await pair.follower.respond("update", "ssh/issue/r", {"key_type": "ed25519"}, **more)
+    assert ([type(outcome) for outcome in pair.outcomes], pair.forwarded) == ([Applied], [])
+
+
 async def test_a_conflict_after_the_client_has_gone_is_not_logged_as_a_bug() -> None:
     pair = await Pair(follower_audit=AuditBroker([RecordingAuditDevice()])).start()
 

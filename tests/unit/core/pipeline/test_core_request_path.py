@@ -145,7 +145,9 @@ async def test_a_leader_that_loses_leadership_at_the_proposal_forwards_to_the_ne
     leader.core.leader_link._forwarder = back
 
     class Deposed:
-        async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Any:
+        async def propose(
+            self, batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False
+        ) -> Any:
             leader.consensus.set_role(Role.FOLLOWER, leader_id="node-2")
             follower.consensus.set_role(Role.LEADER)
             raise NotLeader("lost leadership")
@@ -415,7 +417,7 @@ async def test_deadline_error_reports_whether_outcome_is_unknown() -> None:
         await node.ask("update", "probe/x", timeout_s=0.01)
     Probe.action = staticmethod(nothing)
 
-    async def propose(batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Any:
+    async def propose(batch: Batch, *, timeout_s: float, stable_at: int | None = None, may_wait: bool = False) -> Any:
         await asyncio.Event().wait()
 
     node.consensus.propose = propose  # type: ignore[method-assign]
