@@ -200,7 +200,9 @@ class App(Target):
             return hidden((f"Operation nonce: {nonce}\n" if nonce else "") + "Unseal Key (will be hidden): ")
         if arguments == "-":
             return input_line()
-        self.warn("an unseal key is on the command line, where other users can see it. Omit it to be prompted.")
+        self.warn_on_terminal(
+            "an unseal key is on the command line, where other users can see it. Omit it to be prompted."
+        )
         return arguments
 
     def _print_warning(self, warning: str) -> None:
@@ -239,7 +241,7 @@ class App(Target):
             )
         if parsed.exposed:
             keys = ", ".join(parsed.exposed)
-            self.warn(
+            self.warn_on_terminal(
                 f"the value of {keys} is on the command line, where the shell history and other users can see"
                 f" it. Use {parsed.exposed[0]}=- to be prompted, or {parsed.exposed[0]}=@file."
             )

@@ -17,7 +17,7 @@ def _store_global_flag(context: click.Context, parameter: click.Parameter, value
     app = context.ensure_object(App)
     assert parameter.name is not None
     if parameter.name == "token" and not context.resilient_parsing:
-        app.warn(
+        app.warn_on_terminal(
             "the token is on the command line, where other users can see it. Use `holdfast login` or HOLDFAST_TOKEN."
         )
     app.settings[parameter.name] = value

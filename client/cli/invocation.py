@@ -66,7 +66,7 @@ class Invocation:
         """Whether the request is printed as a policy. -output-curl-string takes precedence."""
         return self.shows_requests and not self.settings.get("output_curl")
 
-    def warn(self, text: str) -> None:
+    def warn_on_terminal(self, text: str) -> None:
         """Print a warning to standard error if that is a terminal."""
         if sys.stderr.isatty():
             click.echo(f"Warning: {text}", err=True)

@@ -181,7 +181,7 @@ class Target(Invocation):
             return config
         from holdfast.client.cli.tls_skip_verify import WARNING, trust_presented_certificate
 
-        self.warn(WARNING)
+        self.warn_on_terminal(WARNING)
         return trust_presented_certificate(config)
 
     def skips_verification(self, *, default: bool = False) -> bool:

@@ -302,5 +302,5 @@ def _target_token(app: App, arguments: str | None, accessor: str, *, ask: bool =
         raise LocalError("specify the token or its accessor, not both.", field="-accessor")
     if arguments == "-":
         return checked_token(input_line())
-    app.warn("the token is on the command line, where other users can see it. Use -accessor, or pass `-`.")
+    app.warn_on_terminal("the token is on the command line, where other users can see it. Use -accessor, or pass `-`.")
     return checked_token(arguments)

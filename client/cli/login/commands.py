@@ -337,7 +337,7 @@ def _token(app: App, arguments: tuple[str, ...]) -> str:
         return checked_token(input_line())
     if not text:
         raise LocalError("the token is empty.", field="token")
-    app.warn("the token is on the command line, where other users can see it. Omit it to be prompted.")
+    app.warn_on_terminal("the token is on the command line, where other users can see it. Omit it to be prompted.")
     return checked_token(text)
 
 

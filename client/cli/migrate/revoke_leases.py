@@ -57,7 +57,9 @@ def revoke_leases(app: App, *, prefix: str, dry_run: bool, yes: bool) -> None:
     app.print_target()
     app.show({"leases": leases, "revoked": revoked, "remaining": remaining}, lambda: f"Revoked: {len(revoked):,}.")
     if remaining:
-        app.warn(f"Leases remain ({len(remaining):,}): check their external systems, and run the command again.")
+        app.warn_on_terminal(
+            f"Leases remain ({len(remaining):,}): check their external systems, and run the command again."
+        )
         raise click.exceptions.Exit(_EXIT_INCOMPLETE)
 
 
@@ -78,7 +80,7 @@ def _revoke(app: App, client: Client, ids: Sequence[str]) -> None:
         of_role = list(group)
         for start in range(0, len(of_role), _BATCH):
             for warning in client.logical.write(_PATH, {"lease_ids": of_role[start : start + _BATCH]}).warnings:
-                app.warn(warning)
+                app.warn_on_terminal(warning)
 
 
 def _format(leases: Sequence[Lease]) -> str:

@@ -91,12 +91,12 @@ def _rekey_init(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
     for warning in status.warnings:
         app.caution(warning)
     if flags["rotate_root_key"] and not status.warnings:  # servers before 0.7.0 send none
-        app.warn(OLD_KEYS_WARNING)
+        app.warn_on_terminal(OLD_KEYS_WARNING)
     if flags["recover_from"]:
         _recover(app, flags["recover_from"], status.nonce, yes=True)
         return
     if flags["verify"] is False:
-        app.warn(
+        app.warn_on_terminal(
             "the new keys take effect without verification: if the response that contains them is lost, nobody"
             " has a valid key."
         )

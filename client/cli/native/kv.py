@@ -232,7 +232,7 @@ class NativeKv(Dialect):
     def _warn_of_api_path(self, location: SecretLocation) -> None:
         """Print `short_path_hint` after a command that succeeds whether or not the secret exists."""
         if hint := short_path_hint(location):
-            self.app.warn(hint)
+            self.app.warn_on_terminal(hint)
 
 
 @contextmanager

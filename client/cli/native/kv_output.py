@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def show_secret(app: App, secret: KvSecret) -> None:
     """Print a version of a secret with its metadata."""
     if secret.data is None:
-        app.warn(explain_missing_data(secret))
+        app.warn_on_terminal(explain_missing_data(secret))
     value = envelope(None, {"data": secret.data, "metadata": _secret_metadata(secret)})
     app.show(value, lambda: _secret_text(secret))
 

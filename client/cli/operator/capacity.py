@@ -40,9 +40,11 @@ def capacity(app: App) -> None:
         for path in ("sys/destinations", "sys/capacity"):
             report |= client.logical.read(path).data or {}
     if report["truncated"]:
-        app.warn("some destinations are omitted, the healthy ones first: select a namespace to see them")
+        app.warn_on_terminal("some destinations are omitted, the healthy ones first: select a namespace to see them")
     if missing := ", ".join(report["missing_nodes"]):
-        app.warn(f"the destinations of {missing} are unknown: check that every node is running and upgraded")
+        app.warn_on_terminal(
+            f"the destinations of {missing} are unknown: check that every node is running and upgraded"
+        )
     app.show(report, lambda: _format(report))
 
 

@@ -35,7 +35,9 @@ def become_node(app: App, node_id: str, cluster_address: str, api_address: str, 
     if app.format is Format.YAML:
         raise LocalError("-join-token supports only the table and json formats.", field="-format")
     if not options["join_token"].startswith(("-", "@")):
-        app.warn("the join token is on the command line, where other users can see it. Use -join-token=@FILE or =-.")
+        app.warn_on_terminal(
+            "the join token is on the command line, where other users can see it. Use -join-token=@FILE or =-."
+        )
     arguments = ["join", "--node-id", node_id, "--cluster-address", cluster_address, "--api-address", api_address]
     for name, value in options.items():
         if value:

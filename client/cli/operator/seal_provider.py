@@ -73,7 +73,7 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
     with app.grpc_client() as client:
         provider = client.seal_providers.add(name, type=kind, priority=priority, parameters=values)
     if provider.development:
-        app.warn(_FOR_DEVELOPMENT)
+        app.warn_on_terminal(_FOR_DEVELOPMENT)
     app.show(_facts(provider), lambda: f"{provider.name} was added; every node now checks its health.")
 
 

@@ -37,7 +37,7 @@ def test_kv_error_for_api_path_names_the_short_path(holdfast: Holdfast) -> None:
 
 
 def test_kv_change_at_api_path_warns_on_a_terminal(holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(App, "warn", App.caution)
+    monkeypatch.setattr(App, "warn_on_terminal", App.caution)
     for command in ("put {} a=1", "delete {}", "destroy -yes -versions=1 {}", "metadata delete -yes {}"):
         assert "use secret/typed." in holdfast.run(f"kv {command.format('secret/data/typed')}").err
         assert "API" not in holdfast.run(f"kv {command.format('secret/typed')}").err
