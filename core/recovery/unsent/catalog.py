@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any
 
 from holdfast.core.background.garbage_collection import scopes_after
-from holdfast.core.identity.merging import DEPARTURES, ENTITIES, ENTITIES_WITHOUT_DEPARTURES, GROUPS
 from holdfast.core.identity.mfa.merging import MFA_KEYS, MFA_SETTINGS
 from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
+from holdfast.core.identity.unsent_changes import DEPARTURES, ENTITIES, ENTITIES_WITHOUT_DEPARTURES, GROUPS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.tombstones import is_tombstone

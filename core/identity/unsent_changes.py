@@ -115,9 +115,16 @@ async def _add_entity(merge: Merge, directory: Directory, other: Entity) -> None
         await directory.put_entity(other)
 
 
+def _parse_group_id(membership_path: str) -> str:
+    _folder, group_id, *_ = membership_path.split("/")
+    return group_id
+
+
 async def _combine_entities(merge: Merge, directory: Directory, serving: Entity, other: Entity) -> Entity:
     """Return the other history's settings, with the aliases and memberships that either history changed."""
-    memberships = {path.split("/")[1]: record for path, record in merge.changed.items() if path.startswith("member/")}
+    memberships = {
+        _parse_group_id(path): record for path, record in merge.changed.items() if path.startswith("member/")
+    }
     joined = [id_ for id_, record in memberships.items() if record is not None and id_ not in serving.groups]
     left = [id_ for id_, record in memberships.items() if record is None]
     # The ID of a group that is not applied yet is ignored until then.
