@@ -37,7 +37,7 @@ from holdfast.server.config import (
     shutdown_delay_s,
 )
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
-from holdfast.server.settings.initial import find_ignored
+from holdfast.server.settings.initial import record_and_find_ignored
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -121,7 +121,7 @@ class Node:
         consensus.replication.start()
         await consensus.seal.load()
         member_ids = [peer.member.node_id for peer in consensus.raft.status().peers]
-        ignored = find_ignored(self.base.config, initialized=consensus.seal.initialized, members=member_ids)
+        ignored = record_and_find_ignored(self.base.config, initialized=consensus.seal.initialized, members=member_ids)
         self.members.ignored_settings.extend(ignored)
         consensus.seal.on_change(self.reactions.on_seal_change)
         self.keys.sealing.start()

@@ -169,7 +169,9 @@ class Group(_Common, click.Group):
             if isinstance(group, Group)
             for line in group.find_command_lines(name)
         ]
-        return sorted([name] * (name in below) + lines, key=lambda line: (line.count(" "), line))
+        if name in below:
+            lines.append(name)
+        return sorted(lines, key=lambda line: (line.count(" "), line))
 
     def part(self, name: str) -> click.Command | None:
         """Return the subcommand with this name, importing it if necessary, or None."""

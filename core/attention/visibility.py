@@ -24,13 +24,14 @@ class Visibility:
         if not path.startswith(self._ctx.scope.path):
             return False
         operation, revealing_path = subject.revealed_by
-        request = operation, "/" + (base + revealing_path).removeprefix(self._ctx.scope.path)
+        request_path = "/" + (base + revealing_path).removeprefix(self._ctx.scope.path)
+        request = operation, request_path
         if request not in self._allowed:
             is_locked = (await stored_namespaces(self._txn)).locked(path)
             self._allowed[request] = not is_locked and await self._ctx.allows(*request)
         if not self._allowed[request] or operation is not Operation.LIST or not subject.path:
             return self._allowed[request]
         if request not in self._filters:
-            self._filters[request] = await self._ctx.find_list_filter(request[1])
+            self._filters[request] = await self._ctx.find_list_filter(request_path)
         shows = self._filters[request]
         return shows is None or await shows(path.rpartition("/")[2])

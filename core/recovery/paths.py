@@ -92,8 +92,10 @@ class ObjectNames:
 
     async def is_derived(self, storage_path: str) -> bool:
         """Return whether a record without an object is only an index, a cache or a schedule."""
-        located = await self._locate(storage_path)
-        return located is not None and located[1].startswith((*_DERIVED, *located[0].layout.derived))
+        if (located := await self._locate(storage_path)) is None:
+            return False
+        area, path = located
+        return path.startswith((*_DERIVED, *area.layout.derived))
 
     async def _load(self, storage_path: str) -> bytes | None:
         for history in self._histories:
@@ -103,10 +105,11 @@ class ObjectNames:
 
     async def _locate(self, storage_path: str) -> tuple[_Area, str] | None:
         """Return a record's area, and its path in that area."""
-        match = AREA.fullmatch(storage_path)
-        if match is None or not match[4] or (scope := await self._find_scope(match[2] or "")) is None:
+        if (match := AREA.fullmatch(storage_path)) is None:
             return None
-        prefix, _, name, path = match.groups()
+        prefix, namespace_id, name, path = match.groups()
+        if not path or (scope := await self._find_scope(namespace_id or "")) is None:
+            return None
         if name in _CORE_AREAS:
             api_path, layout = _CORE_AREAS[name]
             return _Area(prefix, scope.path + api_path, layout), path

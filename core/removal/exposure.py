@@ -57,6 +57,8 @@ class _Item:
     """A path at which a person got something. mount: None if it was disabled or moved since."""
 
     group: Group
+    namespace: str
+    path: str
     scope: Scope | None
     mount_path: str
     mount: Mount | None
@@ -64,8 +66,8 @@ class _Item:
     def describe(self) -> dict[str, Any]:
         group = self.group
         return {
-            "namespace": group.key[0],
-            "path": group.key[1],
+            "namespace": self.namespace,
+            "path": self.path,
             "type": "" if self.mount is None else self.mount.type_name,
             "count": group.count,
             "first": group.first,
@@ -101,7 +103,7 @@ class ExposureSearch:
         certificates = [
             item.describe() | {"serial_numbers": await self._find_serial_numbers(item)} for item in issued[:ITEMS_MAX]
         ]
-        created_tokens = any(item.group.key[1].startswith(_TOKEN_CREATION) for item in items)
+        created_tokens = any(item.path.startswith(_TOKEN_CREATION) for item in items)
         batch_tokens = await self._find_orphan_batch_tokens() if created_tokens else []
         is_truncated = self._is_truncated or max(len(secrets), len(issued)) > ITEMS_MAX
         return {
@@ -140,13 +142,13 @@ class ExposureSearch:
             mount_path, mount, _ = ("", None, ()) if table is None else table.lookup(path.split("/"))
         except NotFound:
             mount_path, mount = "", None
-        return _Item(group, scope, mount_path, mount)
+        return _Item(group, namespace, path, scope, mount_path, mount)
 
     async def _find_serial_numbers(self, item: _Item) -> list[str]:
         """Return a path's latest X.509 certificates. The log has only hashes, so the mount must have stored them."""
         if item.scope is None or item.mount is None or item.mount.type != "pki":
             return []
-        responses = await self._read_responses(item.group.key[1])
+        responses = await self._read_responses(item.path)
         logged = {str(_member(response, "data").get("serial_number")) for _, response in responses}
         hasher = await self._txn.parsed(KEY_PATH, Hasher.load)
         found = []

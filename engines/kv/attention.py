@@ -1,4 +1,7 @@
-"""Reports secrets whose rotation is overdue, or whose current version is near its expiry or scheduled deletion."""
+"""Reports secrets whose rotation is overdue, or whose current version is near its expiry or scheduled deletion.
+
+It also keeps the index of those deadlines current when an operator repairs a record.
+"""
 
 from __future__ import annotations
 

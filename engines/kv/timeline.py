@@ -58,7 +58,8 @@ def find_current(secret: Secret, at: datetime) -> int | None:
         return None
     if last is not None and newest == first:
         return last.current if last.current in secret.versions else None
-    if not is_recorded(secret, at) and newest == secret.stages.get(PENDING, 0) > secret.current:
+    is_only_pending = newest == secret.stages.get(PENDING, 0) and newest > secret.current
+    if is_only_pending and not is_recorded(secret, at):
         return secret.current
     return newest
 
@@ -72,7 +73,8 @@ def is_recorded(secret: Secret, at: datetime) -> bool:
 
 def last_made_current(secret: Secret, number: int) -> datetime | None:
     """Return when a move last made a version current, or None if none is recorded."""
-    return max((move.time for move in secret.moves or () if move.previous != move.current == number), default=None)
+    changes = (move for move in secret.moves or () if move.previous != move.current)
+    return max((move.time for move in changes if move.current == number), default=None)
 
 
 def is_superseded(secret: Secret, pending: int, now: datetime) -> bool:

@@ -44,8 +44,10 @@ _ADDED_LATER = {"strict_rules": False, "strict_requests": False}
 _log = structlog.stdlib.get_logger(__name__)
 
 
-def find_ignored(config: NodeConfig, *, initialized: bool, members: Sequence[str]) -> list[str]:
+def record_and_find_ignored(config: NodeConfig, *, initialized: bool, members: Sequence[str]) -> list[str]:
     """Return and log the settings whose change since the last start has no effect. Call once, at startup.
+
+    It records the current values in the data directory, for the next start.
 
     members: the IDs of the cluster's current members.
     """

@@ -185,8 +185,11 @@ def _cut_json(lines: Iterator[str], line: int, source: str) -> Iterator[_Piece]:
             if token[0][0] == '"' and token.end() >= len(text) - 1 and not text.endswith("\n"):
                 unfinished = text[token.start() :]  # the string may continue in the next part of a long line
                 break
-            depth += (token[0] in "{[") - (token[0] in "}]")
-            if token[0] == "," and depth == 1:
+            if token[0] in "{[":
+                depth += 1
+            elif token[0] in "}]":
+                depth -= 1
+            elif token[0] == "," and depth == 1:
                 before = "".join(parts) + text[start : token.start()]
                 yield _check_member(_Piece(before + "}", line, column))
                 line += before.count("\n")

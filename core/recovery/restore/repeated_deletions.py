@@ -16,7 +16,10 @@ from holdfast.core.recovery.restore.differences import Difference
 def find_repeated_deletion(
     rule: MergeRule, difference: Difference, changed: ChangedObject, plan: MergePlan
 ) -> RepeatedDeletion | None:
-    """Return None unless the plan leaves a deleted object disabled, and the order of the changes is known."""
+    """Return the marker with which a further restore repeats the whole deletion of an object that the plan disables.
+
+    There is none if the plan disables nothing, or if the order of the changes is unknown.
+    """
     if not plan.disabled or difference.is_unordered:
         return None
     kept = {path: record for path, record in changed.records.items() if not (record and path.startswith(rule.bulk))}

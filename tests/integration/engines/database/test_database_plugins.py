@@ -71,31 +71,35 @@ def mount(api, path, file, plugin=DATABASE, **details):
 def observe_passwords(api, file, plugin=DATABASE):
     path = plugin
     database = mount(api, path, file, plugin, port=1433, nested={"a": [1.5, 2]}, tls=False, auth_type="other")
-    yield api.request("POST", f"{path}/config/c", {"port": "1434", "username_template": "{{own}}"}).status_code
-    yield api.read(f"{path}/config/c")
+    change = {"port": "1434", "username_template": "{{own}}"}
+    yield "update the connection", api.request("POST", f"{path}/config/c", change).status_code
+    yield "read the connection", api.read(f"{path}/config/c")
     for invalid in ({"password": "wrong"}, {"file": "", "verify_connection": False}, {"plugin_name": "unknown"}):
-        yield api.request("POST", f"{path}/config/c", invalid).status_code
+        yield f"write {invalid}", api.request("POST", f"{path}/config/c", invalid).status_code
     lease = api.call("GET", f"{path}/creds/r")
     name = lease["data"]["username"]
     assert database.users[name]["password"] == lease["data"]["password"]
-    yield name[:-8], sorted(lease["data"]), lease["lease_duration"], database.users[name]["statements"]
+    yield "issue", name[:-8], sorted(lease["data"]), lease["lease_duration"], database.users[name]["statements"]
     api.write(f"{path}/rotate-root/c")
     assert database.users["admin"]["password"] != database.ROOT_PASSWORD
     api.write("sys/leases/renew", lease_id=lease["lease_id"], increment="3h")
-    yield database.users[name]["statements"], round((database.users[name]["expiration"] - time.time()) / 3600)
+    yield "renew", database.users[name]["statements"], round((database.users[name]["expiration"] - time.time()) / 3600)
     static = {"db_name": "c", "rotation_period": "1h", "rotation_statements": "rotate"}
-    yield api.request("POST", f"{path}/static-roles/s", {**static, "username": "missing"}).ok
+    yield (
+        "static role of a missing user",
+        api.request("POST", f"{path}/static-roles/s", {**static, "username": "missing"}).ok,
+    )
     api.write(f"{path}/static-roles/s", **static, username="static")
     first = api.read(f"{path}/static-creds/s")["password"]
-    yield api.write(f"{path}/reset/c"), api.write(f"{path}/reload/{plugin}")["data"]
+    yield "reset and reload", api.write(f"{path}/reset/c"), api.write(f"{path}/reload/{plugin}")["data"]
     api.write(f"{path}/rotate-role/s")
     assert first != api.read(f"{path}/static-creds/s")["password"] == database.users["static"]["password"]
-    yield database.users["static"]["statements"]
+    yield "rotate the static role", database.users["static"]["statements"]
     api.write(f"{path}/roles/key", db_name="c", credential_type="rsa_private_key")
-    yield api.request("GET", f"{path}/creds/key").status_code
+    yield "unsupported credential type", api.request("GET", f"{path}/creds/key").status_code
     api.write(f"{path}/roles/r", revocation_statements="disable")
     api.write("sys/leases/revoke", lease_id=lease["lease_id"], sync=True)
-    yield database.users[name]
+    yield "revoke", database.users[name]
 
 
 def observe_without_multiplexing(api, file):

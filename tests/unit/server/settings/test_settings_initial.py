@@ -8,16 +8,16 @@ import pytest
 
 from holdfast.client.local import LocalCluster
 from holdfast.server.config_file import load
-from holdfast.server.settings.initial import FILE, find_ignored
+from holdfast.server.settings.initial import FILE, record_and_find_ignored
 
 
 @pytest.mark.parametrize("is_added", [False, True])
 def test_setting_that_the_previous_release_lacked_is_reported_only_if_it_is_on(tmp_path: Path, is_added: bool) -> None:
     config = load(LocalCluster.create(tmp_path, 1).nodes[0].config_file)
     config = msgspec.structs.replace(config, data_dir=str(tmp_path))
-    find_ignored(config, initialized=False, members=[])
+    record_and_find_ignored(config, initialized=False, members=[])
     recorded = json.loads((tmp_path / FILE).read_text())
     del recorded["strict_rules"], recorded["strict_requests"]
     (tmp_path / FILE).write_text(json.dumps(recorded))
     config = msgspec.structs.replace(config, strict_requests=is_added)
-    assert find_ignored(config, initialized=True, members=[]) == (["strict_requests"] if is_added else [])
+    assert record_and_find_ignored(config, initialized=True, members=[]) == (["strict_requests"] if is_added else [])
