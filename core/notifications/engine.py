@@ -186,7 +186,7 @@ class NotificationsEngine:
             warnings = (ENDS_WITH_TOKEN, *warnings)
         if before is None:
             return Response(data={"signing_secret": payloads.encode_secret(subscription.key)}, warnings=warnings)
-        if before.authorization and not subscription.authorization and ctx.data["authorization"] is None:
+        if before.authorization and not subscription.authorization and not ctx.data["remove_authorization"]:
             warnings = (*warnings, receivers.AUTHORIZATION_DROPPED)
         return Response(warnings=warnings)
 

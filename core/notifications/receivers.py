@@ -11,6 +11,7 @@ from holdfast.core.notifications.ownership import check_owners_rights
 from holdfast.core.notifications.records import DESTINATIONS, Destinations, Subscription
 from holdfast.core.outbound.tls_contexts import TlsSettings, shared_context
 from holdfast.core.plugin import (
+    Boolean,
     FeatureLevel,
     Field,
     HandlerContext,
@@ -57,13 +58,14 @@ RECEIVER_FIELDS: Mapping[str, Field] = {
         value_format=presentation.Format.MULTILINE,
     ),
     "authorization": Text(
-        "The value of the Authorization header, or empty for none. Only together with url.",
+        "The value of the Authorization header. Only together with url.",
         default=None,
         secret=True,
         bytes_max=8192,
         pattern=r"[!-~]([ -~]*[!-~])?",
         rule="one line of ASCII without spaces at its ends, such as Bearer TOKEN",
     ),
+    "remove_authorization": Boolean("Send no Authorization header any more. Only together with url.", default=False),
 }
 
 
@@ -101,7 +103,7 @@ async def write_destinations(ctx: HandlerContext, tree: StorageView) -> Response
 
 async def apply_receiver(ctx: HandlerContext, tree: StorageView, before: Subscription) -> Subscription:
     """Return a subscription with the request's URL, CA and header. If there is a URL, the caller must become owner."""
-    url, authorization = ctx.data["url"], ctx.data["authorization"]
+    url, authorization = ctx.data["url"], _read_authorization(ctx)
     ca_cert = before.ca_cert if ctx.data["ca_cert"] is None else ctx.data["ca_cert"]
     if not url:
         if ca_cert != before.ca_cert:
@@ -120,6 +122,20 @@ async def apply_receiver(ctx: HandlerContext, tree: StorageView, before: Subscri
     if authorization is None:
         authorization = before.authorization if _keeps_authorization(ctx, before, after) else ""
     return replace(after, authorization=authorization)
+
+
+def _read_authorization(ctx: HandlerContext) -> str | None:
+    """Return the header that a write sets, "" if it removes the header, or None. Raises InvalidArgument."""
+    authorization: str | None = ctx.data["authorization"]
+    if authorization == "":  # as from an unset variable
+        raise InvalidArgument(
+            "authorization is empty: send the header's value, or remove_authorization", field="authorization"
+        )
+    if not ctx.data["remove_authorization"]:
+        return authorization
+    if authorization is not None:
+        raise InvalidArgument("send either authorization or remove_authorization", field="remove_authorization")
+    return ""
 
 
 def _keeps_authorization(ctx: HandlerContext, before: Subscription, after: Subscription) -> bool:

@@ -137,7 +137,7 @@ async def test_read_shows_the_host_and_the_time_of_the_last_change(inbox: Inbox,
 
 @notified()
 async def test_authorization_is_sent_only_where_it_was_meant_to_go(inbox: Inbox, site: Site) -> None:
-    async def change(caller: Site, **data: str) -> tuple[str | None, bool]:
+    async def change(caller: Site, **data: object) -> tuple[str | None, bool]:
         """Return the header that is sent afterwards, and whether the write has warned of its loss."""
         await owner.write(APP, url=URL, authorization="Bearer a")
         response = await site.cluster.request("update", APP, data, token=caller.token)
@@ -157,10 +157,17 @@ async def test_authorization_is_sent_only_where_it_was_meant_to_go(inbox: Inbox,
     assert await change(owner, url="https://other.test/") == (None, True)
     assert await change(owner, url=f"https://{HOST}:8443/") == (None, True)
     assert await change(other, url="https://other.test/", authorization="Bearer b") == ("Bearer b", False)
-    assert await change(owner, url=URL, authorization="") == (None, False)
-    for value in ("Bearer a", "Bearer b", ""):
-        with pytest.raises(InvalidArgument, match="send url with it"):
-            await change(owner, authorization=value)
+    assert await change(owner, url=URL, remove_authorization=True) == (None, False)
+    assert await change(owner, url=URL, remove_authorization=False) == ("Bearer a", False)
+    for data, error in (
+        ({"authorization": "Bearer a"}, "send url with it"),
+        ({"authorization": "Bearer b"}, "send url with it"),
+        ({"remove_authorization": True}, "send url with it"),
+        ({"url": URL, "authorization": ""}, "authorization is empty"),
+        ({"url": URL, "authorization": "Bearer b", "remove_authorization": True}, "send either"),
+    ):
+        with pytest.raises(InvalidArgument, match=error):
+            await change(owner, **data)
 
 
 @notified()

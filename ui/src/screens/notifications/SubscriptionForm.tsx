@@ -40,7 +40,8 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
     if (!stored) await requireAbsent(path);
     const body = {
       url: values.url.trim() || undefined,
-      authorization: values.removesAuthorization ? "" : values.authorization.trim() || undefined,
+      authorization: values.removesAuthorization ? undefined : values.authorization.trim() || undefined,
+      remove_authorization: values.removesAuthorization || undefined,
       format: changed("format") ? values.format : undefined,
       types: changed("types") ? readLines(values.types) : undefined,
       paths: changed("paths") ? readLines(values.paths) : undefined,
