@@ -12,6 +12,7 @@ The access token is stored in the entry of the login's token, so that each renew
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ import msgspec
 
 from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import UnexpectedStatus, check_http_url, fetch
-from holdfast.auth.common.policy_mappings import Entries, Entry, last_groups, load, policies_of, save_seen
+from holdfast.auth.common.policy_mappings import USER_OBJECTS, Entries, Entry, last_groups, load, policies_of, save_seen
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.auth.common.settings import Settings
@@ -155,7 +156,9 @@ class GithubMethod:
 
     type = "github"
     layout = Layout(
-        ObjectKind("team", "teams/", "map/teams/"), ObjectKind("user", "users/", "map/users/"), rest=CONFIGURATION
+        ObjectKind("team", "teams/", "map/teams/"),
+        dataclasses.replace(USER_OBJECTS, path="map/users/"),
+        rest=CONFIGURATION,
     )
     presentation = EnginePresentation(response_fields=unmasked("key", label="Name"))
     sole_routes = ("config", "map/teams", "map/teams/{name}", "map/users", "map/users/{name}")
@@ -177,7 +180,7 @@ class GithubMethod:
                 yield finding
 
     async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
-        """Return the mapping of a login's user."""
+        """Return a login's user."""
         return await _USERS.load_account(view, metadata.get("username", "").lower())
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:

@@ -37,6 +37,7 @@ from holdfast.auth.common.ldap_search import (
 from holdfast.auth.common.policy_mappings import (
     NAME,
     POLICIES,
+    USER_OBJECTS,
     WITH_GROUPS,
     Entry,
     is_normalized,
@@ -133,7 +134,7 @@ class LdapMethod:
     kind = "auth"
 
     type = "ldap"
-    layout = Layout(ObjectKind("user", "users/"), ObjectKind("group", "groups/"), rest=CONFIGURATION)
+    layout = Layout(USER_OBJECTS, ObjectKind("group", "groups/"), rest=CONFIGURATION)
     presentation = EnginePresentation(response_fields=ROTATION_FIELDS, main_list="users")
     attention = (
         check_trusted("config", Config, lambda config: config.directory.certificate),
@@ -206,10 +207,10 @@ class LdapMethod:
         )
 
     async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
-        """Return the mapping of a login's user. If the typed name and the directory's each have one, the older."""
+        """Return a login's user, who can have a mapping under both the typed name and the directory's."""
         names = {metadata.get("username", ""), metadata.get(_USER_ENTRY, "")}
         times = [(await _USER_MAPPINGS.load_account(view, name)).created for name in names]
-        return Account(created=min(filter(None, times), default=None), is_optional=True)
+        return Account(created=max(filter(None, times)))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login with the user's last known LDAP groups."""

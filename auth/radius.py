@@ -18,7 +18,15 @@ from typing import Annotated
 
 import msgspec
 
-from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_normalized, load, requested_name
+from holdfast.auth.common.policy_mappings import (
+    NAME,
+    POLICIES,
+    USER_OBJECTS,
+    Entries,
+    is_normalized,
+    load,
+    requested_name,
+)
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
 from holdfast.common.network.resolver import LOOKUP_TIMEOUT_S, SERVER_NAMES
@@ -48,7 +56,7 @@ from holdfast.core.plugin.helpers.holder_credentials import PASSWORD
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory
-from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
+from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout
 from holdfast.core.plugin.internal.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
 
@@ -132,7 +140,7 @@ class RadiusMethod:
     kind = "auth"
 
     type = "radius"
-    layout = Layout(ObjectKind("user", "users/"), rest=CONFIGURATION)
+    layout = Layout(USER_OBJECTS, rest=CONFIGURATION)
     sole_routes = ("config", "users", "users/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
@@ -167,7 +175,7 @@ class RadiusMethod:
             yield finding
 
     async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
-        """Return the mapping of a login's user."""
+        """Return a login's user."""
         return await _USERS.load_account(view, metadata.get("username", ""))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:

@@ -1,6 +1,7 @@
 """Maps the users and groups of an external identity provider to policies.
 
 users/<name>, groups/<name>   an `Entry`
+deleted-users/<name>          the last `Deletion` of a user's mapping, from feature level 8
 """
 
 from __future__ import annotations
@@ -15,15 +16,16 @@ import msgspec
 from holdfast.auth.common import observations
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import Field, HandlerContext, IfEmpty, StorageView, Texts
+from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, IfEmpty, StorageView, Texts
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import root_risks
-from holdfast.core.plugin.internal.accounts import Account, CreationTime
+from holdfast.core.plugin.internal.accounts import UNDATED, Account, Deletion
+from holdfast.core.plugin.internal.layout import ObjectKind
 from holdfast.core.plugin.internal.replicas import lacks_primary
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.records import decoded, find
+from holdfast.core.plugin.records import decoded, find, save
 from holdfast.proto.errors import InvalidArgument
 
 POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.", if_empty=IfEmpty.NOTHING)}
@@ -33,6 +35,10 @@ WITH_GROUPS: Mapping[str, Field] = {
 }
 
 NAME = {"name": "Username (case-insensitive)."}
+
+_DELETED_USERS = "deleted-users/"
+
+USER_OBJECTS = ObjectKind("user", "users/", parts=(_DELETED_USERS,))
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,8 +51,6 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     """The policies as a client wrote them in the parameter `value`."""
     is_null: bool = False
     """Whether a client wrote null to `value`, which Vault then returns."""
-    account_created: CreationTime = msgspec.UNSET
-    """Only in a user's mapping."""
 
 
 def requested_name(ctx: HandlerContext) -> str:
@@ -124,10 +128,17 @@ class Entries(Records[Entry]):
         super().__init__(
             Entry, kind, fields, path=path or kind, singular=kind.removesuffix("s"), plural=kind, about=about
         )
-        self._are_accounts = kind == "users"
 
     async def load_account(self, view: StorageView, name: str) -> Account:
-        return Account(created=(await super().load_account(view, name)).created, is_optional=True)
+        """Return a provider's user, who exists without a mapping, and counts as another after its deletion."""
+        deletion = None
+        with suppress(InvalidArgument):  # no mapping can have such a name
+            deletion = await find(view, _DELETED_USERS + name, Deletion) if name else None
+        return Account(created=UNDATED if deletion is None else deletion.mapping_deleted)
+
+    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: Entry) -> None:  # noqa: ARG002
+        if self.folder == "users" and await view.feature_level() >= FeatureLevel.V0_9:
+            save(view, _DELETED_USERS + self.named(ctx), Deletion(mapping_deleted=ctx.now))
 
     async def build_record(
         self,

@@ -1,7 +1,8 @@
 """Decides whether a subscription's owner still has access.
 
 A subscription outlives its owner's token only if that token came directly from a login, and the auth method can confirm
-the login from its own storage (`login_now`). Every other subscription needs the token to be valid.
+the login from its own storage (`login_now`) and tell its user from a successor (`account_of_login`). Every other
+subscription needs the token to be valid.
 
 A loss is final because it cannot be undone in storage, not because someone noticed it: a user, a role or an alias that
 is created again, or moved back, has a new time, and the subscription has the old one.
@@ -41,10 +42,11 @@ UNCONFIRMED = "permission denied: the token's user, role or alias was deleted or
 
 _NEWER_ACCOUNT = (
     "permission denied: the token is older than its user or role, which may be another with the same name: log in"
-    " again. If that does not help, a clock was ahead when the user or role was created: create it again"
+    " again. If that does not help, a clock was ahead when the user or role was created or deleted: delete it"
+    " and create it again"
 )
 
-_NO_ACCOUNT = Account(created=None, is_optional=True)
+_UNKNOWN_ACCOUNT = Account(created=UNDATED)
 
 
 class Loss(enum.Enum):
@@ -116,7 +118,7 @@ class OwnerLogins:
         if table is None or (mount := table.by_uuid.get(login.mount_uuid)) is None:
             return Loss.AUTH_METHOD
         account = await self._load_account(txn, scope, mount, login)
-        if _is_replaced(account, login):
+        if account.created != (login.account_created or UNDATED):
             return Loss.ACCOUNT
         if login.is_direct:
             alias = await _find_alias(txn, scope, owner.entity_id, mount)
@@ -129,11 +131,12 @@ class OwnerLogins:
 
     async def _describe(self, txn: Transaction, caller: Caller, entry: TokenEntry, mount: Mount) -> OwnerLogin:
         facts = {key: value for key, value in entry.renewal_data.items() if key not in holder_credentials.KEYS}
+        has_accounts = self._methods[mount.type].account_of_login is not None
         login = OwnerLogin(
             mount_uuid=mount.uuid,
             metadata={**entry.metadata, **facts},
             policies=tuple(policy for policy in entry.policies if policy != DEFAULT_POLICY),
-            is_direct=entry is caller.token and IMPORTED not in facts,
+            is_direct=entry is caller.token and IMPORTED not in facts and has_accounts,
         )
         if await txn.feature_level() < FeatureLevel.V0_9:
             return login
@@ -148,7 +151,7 @@ class OwnerLogins:
 
     async def _load_account(self, txn: Transaction, scope: Scope, mount: Mount, login: OwnerLogin) -> Account:
         load = self._methods.get(mount.type, NO_HOOKS).account_of_login
-        return _NO_ACCOUNT if load is None else await load(login.metadata, txn.view(mount.records(scope)))
+        return _UNKNOWN_ACCOUNT if load is None else await load(login.metadata, txn.view(mount.records(scope)))
 
     async def _find_gained_policies(
         self, txn: Transaction, scope: Scope, mount: Mount, login: OwnerLogin, address: str
@@ -165,13 +168,6 @@ class OwnerLogins:
         if login.is_direct and not contained(address, current.bound_cidrs):
             return None
         return frozenset(current.policies) - {*login.policies, DEFAULT_POLICY}
-
-
-def _is_replaced(account: Account, login: OwnerLogin) -> bool:
-    """Return whether a login's user or role was deleted, whether or not another has its name now."""
-    if login.account_created is not UNSET:
-        return account.created != login.account_created
-    return not account.is_optional and account.created != UNDATED
 
 
 async def _find_alias(txn: Transaction, scope: Scope, entity_id: str, mount: Mount) -> Alias | None:

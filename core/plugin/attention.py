@@ -97,7 +97,7 @@ class Item:
     last_error: str = ""
     detail: str = ""
     name: str = ""
-    """What people call an object whose path has only its ID. Whoever may learn of the object may learn this too."""
+    """What people call an object whose path has only its ID. It is visible to all who may see the object."""
 
 
 @dataclass(frozen=True)

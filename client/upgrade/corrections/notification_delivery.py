@@ -7,13 +7,26 @@ CORRECTIONS = (
         feature="Audit and monitoring",
         area="owners of subscriptions",
         change="A subscription [stops](../operations/notifications.md#when-the-owner-loses-access) if its"
-        " owner's alias was deleted or moved, or its AppRole has another role ID. Any change of the owner's access to"
-        " the selected paths sends the gap `access`",
+        " owner's alias was deleted or moved, or its AppRole has another role ID. From feature level 8, deleting the"
+        " owner's user, role or user mapping ends it, even if the name is created again. Any change of the owner's"
+        " access to the selected paths sends the gap `access`",
         action="Run `holdfast notification list`, and set the URL of each subscription that has stopped",
         reason="security",
         advisories=("HF-210",),
         wider_access="",
         check="your receivers",
+    ),
+    Correction(
+        feature="Audit and monitoring",
+        area="subscriptions of a Python plugin's logins",
+        change="A subscription whose URL is set with a login to a Python plugin that has `login_now` ends with that"
+        " token, as with other plugins. An existing one still outlives its token, and resumes if its deleted user is"
+        " created again",
+        action="Set the URL of each such subscription with an AppRole login, or delete the owner's alias with the user",
+        reason="security",
+        advisories=("HF-210",),
+        wider_access="",
+        check="your plugins",
     ),
     Correction(
         feature="Audit and monitoring",
@@ -43,7 +56,7 @@ CORRECTIONS = (
         change="Reading or listing subscriptions shows each receiver's host",
         action="If a receiver's host name is its only credential, let it verify the signature",
         reason="safety",
-        wider_access="Whoever may read or list subscriptions learns their hosts",
+        wider_access="Callers who may read or list subscriptions learn their hosts",
         check="your receivers",
     ),
 )

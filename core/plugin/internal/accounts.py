@@ -22,11 +22,24 @@ class Account:
     """The user or role that a login names, as it is stored now."""
 
     created: datetime | None
-    """None if there is none."""
-    is_optional: bool = False
-    """Whether a login works without it, because it only assigns policies to a provider's user."""
+    """None if there is none. A provider's user needs no record, and begins anew whenever their mapping is deleted."""
     alias: str = ""
     """The alias that its logins get, if that is one of its settings."""
+
+
+class Deletion(msgspec.Struct, frozen=True, kw_only=True):
+    """When the mapping of a provider's user was deleted. It stays when the mapping is created again."""
+
+    format: int = 1
+    mapping_deleted: datetime
+
+
+def find_deletion_time(record: bytes | None) -> datetime | None:
+    """Return the time in a `Deletion`, or None for any other record."""
+    try:
+        return msgspec.msgpack.decode(record or b"", type=Deletion).mapping_deleted
+    except msgspec.DecodeError:
+        return None
 
 
 def keep_creation_time(copied: bytes, present: bytes, is_kept: Callable[[datetime], bool]) -> bytes:

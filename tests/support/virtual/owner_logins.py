@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 from unittest import mock
@@ -27,6 +27,8 @@ from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.jwt import JwtMethod, OidcMethod
 from holdfast.auth.userpass import UserpassMethod
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.transaction import Transaction
 
 CREDENTIAL = "the-holders-credential"
 
@@ -173,6 +175,11 @@ def replace_providers() -> Iterator[Callable[[], int]]:
         for module, name, replacement in replacements:
             patches.enter_context(mock.patch.object(module, name, replacement))
         yield lambda: sum(replacement.call_count for _, _, replacement in replacements)
+
+
+def below_level_8() -> AbstractContextManager[object]:
+    """Let every request store only what 0.8.0 stores."""
+    return mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_8))
 
 
 class Holder:

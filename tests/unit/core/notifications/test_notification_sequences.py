@@ -5,20 +5,17 @@ They must flow exactly if that login has the owner's entity and could subscribe,
 
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from typing import Any
-from unittest import mock
 
 import pytest
 from support.node.subscriptions import SUBSCRIBE, grant
 from support.virtual.notified_sites import MANAGE, SUBSCRIPTIONS, URL, Inbox, ask, put, run_notified
-from support.virtual.owner_logins import METHODS, Holder, Method, replace_providers
+from support.virtual.owner_logins import METHODS, Holder, Method, below_level_8, replace_providers
 from support.virtual.simulated_sites import Site
 
 from holdfast.proto.errors import NotFound, PermissionDenied, Unauthenticated
 from holdfast.server import plugins
-from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.transaction import Transaction
 
 APP = f"{SUBSCRIPTIONS}/app"
 POLICIES = {"routes": MANAGE + SUBSCRIBE, "secrets": grant("secret/*")}
@@ -35,20 +32,14 @@ class Owner:
         self._method = method
         self._count_provider_calls = count_provider_calls
         self._holder = Holder(site, method)
-        self._has_account = False
-        self._is_account_final = False
         self._has_ended = False
         self._owes_gap = False
         self._entity = ""
         self._alias: dict[str, Any] = {}
 
-    async def start(self, *, below_level_8: bool) -> None:
-        level = mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_8))
-        with level if below_level_8 else nullcontext():
-            await self._holder.enable()
-            await self.subscribe_again()
-        self._is_account_final &= not (below_level_8 and self._method.is_mapping)
-        await self.judge()
+    async def start(self) -> None:
+        await self._holder.enable()
+        await self.subscribe_again()
 
     async def judge(self) -> None:
         calls = self._count_provider_calls()
@@ -89,7 +80,13 @@ class Owner:
         await owner.write("auth/token/revoke-self")
         self._owes_gap &= self._has_ended  # otherwise, a gap was sent when a part of the access was lost
         self._has_ended = False
-        self._is_account_final = self._method.account != "groups/ops"
+
+    async def subscribe_below_level_8(self) -> None:
+        """Start again with a new auth mount, whose account, alias and subscription have no times."""
+        await ask(self._site, "delete", f"sys/auth/{self._method.name}")
+        self._has_ended = True
+        with below_level_8():
+            await self.start()
 
     async def _list_entities(self) -> Sequence[str]:
         return (await ask(self._site, "list", "identity/entity/id"))["keys"] if self._entity else ()
@@ -112,7 +109,7 @@ class Owner:
 
     async def delete_account(self) -> None:
         await ask(self._site, "delete", self._holder.account)
-        self._has_ended |= self._is_account_final
+        self._has_ended |= self._method.account != "groups/ops"
 
     async def recreate_account(self) -> None:
         await self.delete_account()
@@ -198,10 +195,11 @@ FINAL = (
 )
 
 
-def run_sequence(method: Method, changes: Sequence[Change], *, below_level_8: bool = False) -> None:
+def run_sequence(method: Method, changes: Sequence[Change]) -> None:
     async def test(inbox: Inbox, site: Site) -> None:
         owner = Owner(inbox, site, method, count_calls)
-        await owner.start(below_level_8=below_level_8)
+        await owner.start()
+        await owner.judge()
         for change in changes:
             await owner.apply(change)
             await owner.judge()
@@ -210,14 +208,15 @@ def run_sequence(method: Method, changes: Sequence[Change], *, below_level_8: bo
         run_notified(test, method=method.engine)
 
 
-def generate(seed: str, rounds: int) -> list[Change]:
-    """Each round has some reversible changes, a final one, attempts to revive the subscription, and a new owner."""
+def generate(seed: str, subscribe: Change) -> list[Change]:
+    """Each round has a new owner, some reversible changes, a final one, and attempts to revive the subscription."""
     rng = random.Random(seed)
     changes: list[Change] = []
-    for _ in range(rounds):
+    for final in rng.sample(FINAL, len(FINAL)):
+        changes.append(subscribe)
         changes += rng.choices((*HARMLESS, *SUSPENDING, *RESTORING), k=rng.randrange(5))
-        changes += [*rng.sample(RESTORING, rng.randrange(4)), rng.choice(FINAL)]
-        changes += [*rng.choices((*RESTORING, *FINAL, *HARMLESS), k=rng.randrange(4)), Owner.subscribe_again]
+        changes += [*rng.sample(RESTORING, rng.randrange(4)), final]
+        changes += rng.choices((*RESTORING, *FINAL, *HARMLESS), k=rng.randrange(4))
     return changes
 
 
@@ -231,8 +230,8 @@ def test_every_built_in_method_is_tested() -> None:
 
 @by_name(METHODS)
 def test_subscription_from_below_level_8_works_until_its_account_is_recreated(method: Method) -> None:
-    changes = [Owner.replace_credential, Owner.recreate_account, Owner.subscribe_again]
-    run_sequence(method, [*changes, Owner.recreate_account], below_level_8=True)
+    changes = [Owner.subscribe_below_level_8, Owner.replace_credential, Owner.recreate_account]
+    run_sequence(method, [*changes, Owner.subscribe_again, Owner.recreate_account])
 
 
 def test_every_change_has_its_result() -> None:
@@ -245,7 +244,7 @@ def test_every_change_has_its_result() -> None:
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("below_level_8", [False, True])
+@pytest.mark.parametrize("subscribe", [Owner.subscribe_again, Owner.subscribe_below_level_8])
 @by_name(METHODS)
-def test_generated_changes(method: Method, below_level_8: bool) -> None:
-    run_sequence(method, generate(f"{method.name} {below_level_8}", rounds=8), below_level_8=below_level_8)
+def test_generated_changes(method: Method, subscribe: Change) -> None:
+    run_sequence(method, generate(f"{method.name} {subscribe.__name__}", subscribe))

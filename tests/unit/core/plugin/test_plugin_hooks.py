@@ -35,4 +35,4 @@ def test_built_in_plugin_has_no_misspelled_hook(plugin: Plugin) -> None:
 
 def test_built_in_auth_methods_confirm_a_login_from_storage() -> None:
     methods = {plugin.type: resolve_hooks(plugin.engine) for plugin in BUILT_IN if plugin.kind == "auth"}
-    assert [name for name, hooks in methods.items() if not hooks.login_now] == []
+    assert [name for name, hooks in methods.items() if not (hooks.login_now and hooks.account_of_login)] == []

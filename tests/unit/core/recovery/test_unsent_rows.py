@@ -12,6 +12,7 @@ from support.node.core_node import CoreNode
 from support.node.failover import Failover
 
 from holdfast.auth.azure import AzureMethod
+from holdfast.auth.ldap import LdapMethod
 from holdfast.common import json_codec
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
@@ -45,6 +46,7 @@ KINDS = (
     Kind("", "secret/rotators/", {"type": "password"}, {"type": "password", "exclude_characters": "$"}),
     Kind("", "identity/oidc/client/", {}, {"redirect_uris": ["https://later.example/"]}),
     Kind("", "auth/token/roles/", {}, {"allowed_policies": ["later"]}),
+    Kind("sys/auth/ldap", "auth/ldap/users/", {"policies": ["first"]}, {"policies": ["later"]}),
 )
 
 
@@ -398,7 +400,20 @@ async def test_forced_update_keeps_the_creation_time_of_a_role_that_the_primary_
     assert await load_creation_time(sites.paris, "revoked") == before
 
 
-async def load_creation_time(node: CoreNode, name: str) -> datetime | None:
+async def test_mapping_that_both_clusters_deleted_is_no_change() -> None:
+    sites = await diverge(KINDS[-1])
+    path = f"{KINDS[-1].folder}left"
+    sites.paris.time += 1
+    await sites.paris.ask("delete", path)
+    assert path not in [row["path"] for row in await list_rows(sites)]
+
+    await write(sites.paris, path, policies=["later"])
+    before = await load_creation_time(sites.paris, "left", LdapMethod)
+    await force(sites, await row_at(sites, path))
+    assert await load_creation_time(sites.paris, "left", LdapMethod) != before, "the new user's subscriptions must end"
+
+
+async def load_creation_time(node: CoreNode, name: str, method: Any = AzureMethod) -> datetime | None:
     txn = Transaction(node.consensus, node.barrier)
-    view = txn.view((await mount_table(txn, ROOT)).mounts["auth/azure/"].records(ROOT))
-    return (await AzureMethod().account_of_login({"role": name}, view)).created
+    view = txn.view((await mount_table(txn, ROOT)).mounts[f"auth/{method.type}/"].records(ROOT))
+    return (await method().account_of_login({"role": name, "username": name}, view)).created
