@@ -96,6 +96,7 @@ NOT_STORED: set[str] = {
     "cluster.raft.messages:ReadIndexReply",
     "cluster.raft.messages:Recovery",
     "server.service.checks:FailedCheck",
+    "core.pipeline.submission:Submission",
     "core.request:Request",
     "engines.pki.x509_builder:SigningCa",
     "core.watch.event_source:Gap",
