@@ -2,12 +2,18 @@
 
 from collections.abc import Sequence
 from functools import partial
+from unittest import mock
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.virtual.races.lists import ListReader
 from support.virtual.races.run import AREAS, run_case
 from support.virtual.races.steps import Step, delete, write
 from support.virtual.races.world import Place
+
+from holdfast.cluster.hsm.messages import FoundKey
+from holdfast.core.managed_keys.engine import ManagedKeysEngine
 
 _TOKENS = [
     write("auth/token/create", ttl="1h").saving("<parent>", "client_token"),
@@ -29,12 +35,17 @@ _DELETED_SECRETS = [
     *(write(f"secret/data/{name}", data={"n": 1}) for name in ("ended", "mixed/ended", "mixed/live", "only/in/ended")),
     *(delete(f"secret/metadata/{name}") for name in ("ended", "mixed/ended", "only/in/ended")),
 ]
+_MANAGED_KEYS = [
+    write("sys/managed-keys/pkcs11/ca", key_label="ca"),
+    delete("sys/managed-keys/pkcs11/ca"),
+]
 ENDING = {
     "tokens": ("tokens", _TOKENS, "auth/token/accessors"),
     "secret IDs": ("auth-approle", _SECRET_IDS, "auth/approle/role/{role_name}/secret-id"),
     "deleted secrets": ("kv", _DELETED_SECRETS, "kv/metadata/{path...}"),
     "leases": ("leases", AREAS["leases"].script[:6], "sys/leases/lookup/{prefix...}"),
     "join tokens": ("joining", AREAS["joining"].script[2:5], "sys/join-token"),
+    "managed keys": ("settings", _MANAGED_KEYS, "sys/managed-keys/pkcs11"),
 }
 """Scripts that leave objects which end: the area that has their plugins, the script, and the list that shows them."""
 
@@ -51,6 +62,14 @@ WITHOUT_SAMPLE = {
     "sys/version-history",
     "sys/well-known",
 }
+
+
+@pytest.fixture(autouse=True)
+def key_in_the_hsm(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A simulated node cannot start the processes of an HSM."""
+    key = ec.generate_private_key(ec.SECP256R1()).public_key()
+    found = FoundKey(public=key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo), is_extractable=False)
+    monkeypatch.setattr(ManagedKeysEngine, "_open", mock.AsyncMock(return_value=found))
 
 
 def run(reader: ListReader, area: str, script: Sequence[Step]) -> None:
