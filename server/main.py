@@ -327,7 +327,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     from holdfast.server.config import outbound_proxy
     from holdfast.server.lifecycle import run
     from holdfast.server.process.event_loop import run_process
-    from holdfast.server.process.memory import lock_memory
+    from holdfast.server.process.memory import lock_memory, share_one_heap
     from holdfast.server.telemetry.logging import configure
 
     if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):
@@ -344,6 +344,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     configure(config.log, node_id=config.node_id)
     for warning in warnings:
         structlog.stdlib.get_logger("holdfast.server.config").warning("configuration_warning", message=warning)
+    share_one_heap()
     lock_memory(config.memory_lock)
     return run_process(run(config, config_file=file.resolve()))
 

@@ -1,9 +1,12 @@
 """Keeps keys out of swap and out of freed memory. Fully effective only on Linux with glibc.
 
-Python cannot wipe an object. On sealing, the node drops all references to keys, then reallocates the freed blocks,
-fills them with zeros and frees them again. This covers the blocks that the allocators hold for reuse on the event
-loop's thread, where keys are kept. It takes about 150 ms, and several times longer under load. Later passes may run
-while the node is serving again, so they yield to the event loop between steps.
+Python cannot wipe an object. On sealing, the node drops all references to keys. It then allocates blocks of each size
+and fills them with zeros, until the allocator has no free block left and asks the kernel for more memory. All threads
+share one malloc heap, so this also reaches what other threads have freed. It does not reach the few small blocks that
+malloc caches for each other thread, stacks, or the unused part of a block that is allocated again.
+
+The time grows with the free memory. Later passes may run while the node is serving again, so they yield to the event
+loop between steps.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+import itertools
 import os
 import resource
 import sys
@@ -25,28 +29,30 @@ from holdfast.server.config import ConfigError
 MemoryLock = Literal["auto", "on", "off"]
 
 _MCL_CURRENT, _MCL_FUTURE, _MCL_ONFAULT = 1, 2, 4  # sys/mman.h
+_M_ARENA_MAX = -8  # malloc.h
 _CAP_IPC_LOCK = 1 << 14  # linux/capability.h
 
 OVERWRITE_DELAYS_S = (2.0, 10.0, 30.0)
 """The delays after sealing at which freed memory is overwritten again, in seconds."""
 
 STEP_PAUSE_S = 0.001
-LARGE_STEP_BLOCKS = 8192
+_STEP_BLOCKS_MAX = 4096
+_STEP_BYTES_MAX = 1024 * 1024
 
-SMALL_BYTES_MAX = 512
-"""Python's own allocator serves objects up to this size, in classes of 16 bytes; malloc the rest."""
+_BLIND_STEPS = 12
+"""The number of steps for each block size if the size of the process is unknown."""
 
-SMALL_BLOCKS = 8000
-"""How many freed blocks of each size class of Python's allocator are overwritten after sealing."""
+_BLIND_HEAP_BYTES = 2**32
+"""The assumed size of malloc's heap in that case."""
 
-KEY_SIZE_MAX, KEY_BLOCKS = 128, 48_000
-"""The largest size class, in bytes, that can hold a key, and how many freed blocks of each such class are overwritten.
+_OBJECT_SIZES = range(48, 512 + 1, 16)
+"""The size classes of Python's own allocator that can hold a key. It leaves larger objects to malloc."""
 
-The number is higher than for other size classes, because a newly started node has more free blocks of these sizes.
-"""
+_POOL_FILLER_SIZE = 480
+"""The largest size class that fills a pool of Python's allocator to within 16 bytes of its end."""
 
-LARGE_BYTES_MAX = 64 * 1024 * 1024
-"""The maximum amount of malloc's free memory that is overwritten."""
+_MALLOC_SIZES = tuple(2**exponent - 8 for exponent in range(16, 4, -1))
+"""Block sizes from 64 KiB down to malloc's smallest, without its header. Each fills the gaps that the last has left."""
 
 CACHED_BYTES_MAX = 1032
 """malloc keeps blocks up to this size in caches of each thread (glibc's tcache, seven of each size)."""
@@ -54,6 +60,25 @@ CACHED_BYTES_MAX = 1032
 _CACHED_BLOCKS = 32
 
 log = structlog.stdlib.get_logger("holdfast.server.memory")
+
+
+def share_one_heap() -> None:
+    """Make all threads allocate from one malloc arena. Call this before a thread is started.
+
+    By default glibc gives each thread its own, whose free blocks no other thread can reuse or overwrite.
+    """
+    if (libc := _load_glibc()) is not None:
+        libc.mallopt(_M_ARENA_MAX, 1)
+
+
+def _load_glibc() -> ctypes.CDLL | None:
+    """Return the C library if it is glibc. Its calls keep the GIL, which a busy thread would be slow to give back."""
+    if sys.platform != "linux" or not hasattr(libc := ctypes.PyDLL(None), "malloc_trim"):
+        return None
+    libc.malloc.restype = libc.sbrk.restype = ctypes.c_void_p
+    libc.sbrk.argtypes = [ctypes.c_ssize_t]
+    libc.malloc_usable_size.argtypes = libc.free.argtypes = [ctypes.c_void_p]
+    return libc
 
 
 def lock_memory(mode: MemoryLock) -> bool:
@@ -130,57 +155,92 @@ def overwrite_freed_memory() -> None:
 
 def _overwrite_steps() -> Iterator[None]:
     gc.collect()  # reference cycles left by finished requests may hold secret values and tokens
-    overhead = sys.getsizeof(b"")
-    for size in range(overhead + 1, SMALL_BYTES_MAX + 1, 16):
-        yield
-        taken = [bytes(size - overhead) for _ in range(KEY_BLOCKS if size <= KEY_SIZE_MAX else SMALL_BLOCKS)]
-        del taken
-    if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "malloc_trim"):
+    yield from _overwrite_objects()
+    if (libc := _load_glibc()) is not None:
         _overwrite_cached_blocks(libc)
-        # The smallest block that Python asks malloc for fits into every larger one that is free.
-        blocks = min(_free_bytes(libc), LARGE_BYTES_MAX) // SMALL_BYTES_MAX
-        held = []
-        for first in range(0, blocks, LARGE_STEP_BLOCKS):
-            yield
-            held.append([bytes(SMALL_BYTES_MAX) for _ in range(min(LARGE_STEP_BLOCKS, blocks - first))])
-        while held:
-            held.pop()
-            yield
-        libc.malloc_trim(0)  # returns free pages to the kernel, which zeroes them before reuse
+        yield from _overwrite_malloc_blocks(libc)
+        libc.malloc_trim(0)  # only saves memory; while memory is locked, it releases just the end of the heap
+
+
+def _overwrite_objects() -> Iterator[None]:
+    """Overwrite the free blocks of Python's allocator.
+
+    The empty pools, which serve any size, are filled first and stay allocated, so that each is overwritten only once.
+    """
+    pools: list[list[bytes]] = []
+    yield from _take_objects(_POOL_FILLER_SIZE, pools)
+    for size in _OBJECT_SIZES:
+        yield from _take_objects(size, [])
+    while pools:
+        pools.pop()
+        yield
+
+
+def _take_objects(size: int, taken: list[list[bytes]]) -> Iterator[None]:
+    """Allocate zeroed objects of one size class until the process has to grow for them."""
+    length = size - sys.getsizeof(b"")
+    for step in itertools.count(1):
+        yield
+        objects = [b""] * _count_step_blocks(size)  # allocated first, so that it does not count as growth
+        before = _read_data_bytes()
+        for index in range(len(objects)):
+            objects[index] = bytes(length)
+        after = _read_data_bytes()
+        taken.append(objects)
+        is_exhausted = after > before if before and after else step >= _BLIND_STEPS
+        if is_exhausted:
+            return
+
+
+def _overwrite_malloc_blocks(libc: ctypes.CDLL) -> Iterator[None]:
+    """Allocate zeroed blocks of each size until one lies outside the present heap, and then free them.
+
+    Each block points to the one before it, because a list would itself occupy free blocks without overwriting them.
+    """
+    end = libc.sbrk(0)
+    heap = range(end - (_read_data_bytes() or _BLIND_HEAP_BYTES), end)  # another allocator's blocks are never in it
+    last: int | None = None
+    for size in _MALLOC_SIZES:
+        for count in itertools.count():
+            if count % _count_step_blocks(size) == 0:
+                yield
+            if block := _allocate_zeroed(libc, size):
+                ctypes.c_void_p.from_address(block).value = last
+                last = block
+            if not block or block not in heap:
+                break
+    while last:
+        for _ in range(_STEP_BLOCKS_MAX):
+            if last:
+                block, last = last, ctypes.c_void_p.from_address(last).value
+                libc.free(block)
+        yield
 
 
 def _overwrite_cached_blocks(libc: ctypes.CDLL) -> None:
-    """Overwrite blocks that C libraries freed into malloc's LIFO thread caches, which calloc bypasses."""
-    libc.malloc.restype = ctypes.c_void_p
+    """Overwrite the blocks in this thread's malloc cache, which serves only requests of exactly their size."""
     for size in range(24, CACHED_BYTES_MAX + 1, 16):
-        blocks = [libc.malloc(size) for _ in range(_CACHED_BLOCKS)]
-        for block in filter(None, blocks):
-            ctypes.memset(block, 0, size)
-        for block in blocks:
-            libc.free(ctypes.c_void_p(block))
+        for block in [_allocate_zeroed(libc, size) for _ in range(_CACHED_BLOCKS)]:
+            libc.free(block)
 
 
-_MALLINFO_FIELDS = (
-    "arena", "ordblks", "smblks", "hblks", "hblkhd", "usmblks", "fsmblks", "uordblks", "fordblks", "keepcost",
-)  # fmt: skip
+def _allocate_zeroed(libc: ctypes.CDLL, size: int) -> int:
+    """Return the address of a zeroed block, or 0. Unlike calloc, this uses the thread's cache."""
+    block: int = libc.malloc(size) or 0
+    if block:
+        ctypes.memset(block, 0, libc.malloc_usable_size(block))
+    return block
 
 
-class _MallInfo2(ctypes.Structure):
-    """struct mallinfo2 of malloc.h, since glibc 2.33."""
-
-    _fields_ = [(name, ctypes.c_size_t) for name in _MALLINFO_FIELDS]
+def _count_step_blocks(size: int) -> int:
+    return min(_STEP_BLOCKS_MAX, _STEP_BYTES_MAX // size)
 
 
-class _MallInfo(ctypes.Structure):
-    """struct mallinfo of malloc.h. Its counts wrap at 4 GiB."""
-
-    _fields_ = [(name, ctypes.c_uint) for name in _MALLINFO_FIELDS]
-
-
-def _free_bytes(libc: ctypes.CDLL) -> int:
-    """Return the number of free bytes that malloc holds for reuse."""
-    if hasattr(libc, "mallinfo2"):
-        libc.mallinfo2.restype = _MallInfo2
-        return int(libc.mallinfo2().fordblks)
-    libc.mallinfo.restype = _MallInfo
-    return int(libc.mallinfo().fordblks)
+def _read_data_bytes() -> int | None:
+    """Return the size of the process's writable address space, or None if it is unknown."""
+    try:
+        with Path("/proc/self/statm").open("rb", buffering=0) as file:
+            _size, _resident, _shared, _text, _library, data, _dirty = file.read(200).split()
+    except OSError:
+        return None
+    return int(data) * resource.getpagesize()

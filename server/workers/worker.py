@@ -42,7 +42,7 @@ from holdfast.server.audit.settings import device_settings
 from holdfast.server.config import ConfigError, NodeConfig, cache_bytes, core_settings
 from holdfast.server.process.exits import EXIT_ERROR
 from holdfast.server.process.garbage_collector import GarbageCollector
-from holdfast.server.process.memory import lock_memory
+from holdfast.server.process.memory import lock_memory, share_one_heap
 from holdfast.server.process.setup import harden, tune_garbage_collector
 from holdfast.server.telemetry.log_lines import LineHandler
 from holdfast.server.telemetry.logging import configure
@@ -87,6 +87,7 @@ async def run(descriptor: int) -> NoReturn:
     assignment = msgspec.msgpack.decode(await link.call("assignment", holdfast.__version__), type=Assignment)
     config = assignment.config
     harden(inspectable=config.chaos.throwaway)
+    share_one_heap()
     configure(config.log, node_id=config.node_id)
     route_urllib3()
     loop.set_exception_handler(_log_exception)

@@ -90,7 +90,8 @@ def _extend_audit_timeouts() -> None:
 
 def _overwrite_no_blocks() -> None:
     """In a node whose memory no test reads: each seal would otherwise overwrite all freed blocks four times."""
-    memory.KEY_BLOCKS = memory.SMALL_BLOCKS = memory.LARGE_BYTES_MAX = 0
+    memory._OBJECT_SIZES = range(0)
+    memory._MALLOC_SIZES = ()
 
 
 @contextlib.contextmanager

@@ -1,13 +1,16 @@
 """A node's memory contains keys only while it is unsealed, and only root can read it."""
 
+import base64
 import os
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from support.processes.process_memory import find
 from support.processes.running import Running, configured, eventually, own_cluster, running_cluster
 
+from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal import shamir, shares
@@ -81,6 +84,49 @@ def test_a_sealed_node_holds_no_key_in_its_memory(
     with capsys.disabled():
         print(f"\nin memory, unsealed: { {n: c for n, c in unsealed.items() if c} }")
         print(f"in memory, sealed:   { {n: c for n, c in sealed.items() if c} }")
+
+
+@pytest.mark.requires("root")
+@pytest.mark.exhaustive
+def test_sealing_overwrites_a_large_cache_while_memory_is_locked(tmp_path: Path) -> None:
+    """The cached metadata of the tokens leaves over 64 MiB free in malloc, between blocks that stay allocated."""
+    tokens_count = 5000
+
+    def prepare(cluster: LocalCluster) -> None:
+        configured(workers=0, memory_lock="on", cache_size="1GiB")(cluster)
+        cluster.nodes[0].prefix = ["env"]  # bypass the fork server, whose heap a child inherits
+
+    with running_cluster(1, prepare) as running, ThreadPoolExecutor(16) as threads:
+        (node,) = running.cluster.nodes
+        with running.client() as client:
+            request = {"policies": ["default"], "meta": {"planted": VALUE.ljust(15_000)}}
+            created = threads.map(lambda _: client.logical.write("auth/token/create", request), range(tokens_count))
+            tokens = [response.auth["client_token"] for response in created]
+            client.logical.write("sys/mounts/planted", {"type": "transit"})
+            client.logical.write("planted/keys/key", {"exportable": True})
+            exported = client.logical.read("planted/export/encryption-key/key").data["keys"]["1"]
+        secrets = keys_of(running, node, tmp_path) | {"transit key": base64.b64decode(exported)}
+        secrets["cached metadata"] = VALUE.encode()
+        node.stop()
+        running.restart([node])  # so that the metadata reaches memory only through the cache
+        running.cluster.wait_serving()
+
+        with running.client() as client:
+            for token in tokens:
+                client.token = token
+                client.logical.write("sys/capabilities-self", {"paths": ["a"]})
+            client.token = running.token
+            unsealed = find(node.pid, secrets)
+            assert unsealed["cached metadata"] >= tokens_count
+            assert all(unsealed[name] for name in ("root key", "key of term 1"))
+
+            def leaves_transit_key() -> bool:  # it is not cached, so other work can reuse its memory at once
+                client.logical.write("planted/encrypt/key", {"plaintext": "aGk="})
+                return bool(find(node.pid, {"key": secrets["transit key"]})["key"])
+
+            eventually(leaves_transit_key, "the search finds the transit key")
+            client.sys.seal()
+        eventually(lambda: not any(find(node.pid, secrets).values()), f"none of {sorted(secrets)} is in memory")
 
 
 def test_a_node_leaves_no_core_dump_and_its_memory_is_locked_and_private(running: Running) -> None:

@@ -14,16 +14,11 @@ from support.processes.process_memory import find
 from holdfast.server.process import memory
 from holdfast.server.process.memory import has_lock_capability, swap_is_on
 
-PREPARE = "import sys, resource\nfrom holdfast.server.process.memory import lock_memory, overwrite_freed_memory\n"
-BEFORE_GLIBC_2_33 = """
-import ctypes
-class OldLibrary(ctypes.CDLL):
-    def __getitem__(self, name):
-        if name == "mallinfo2":
-            raise AttributeError(name)
-        return super().__getitem__(name)
-ctypes.CDLL = OldLibrary
-"""
+PREPARE = (
+    "import sys, resource\n"
+    "from holdfast.server.process.memory import lock_memory, overwrite_freed_memory, share_one_heap\n"
+)
+WITHOUT_PROC = "import holdfast.server.process.memory as memory\nmemory._read_data_bytes = lambda: None\n"
 
 
 def run(script: str) -> str:
@@ -59,32 +54,83 @@ def test_swap_is_detected() -> None:
     assert swap_is_on() == (len(Path("/proc/swaps").read_text().splitlines()) > 1)
 
 
-@pytest.mark.parametrize(
-    ("size", "setup"),
-    [*((size, "") for size in (32, 64, 200, 450, 900)), pytest.param(900, BEFORE_GLIBC_2_33, id="900-old-glibc")],
-)
-def test_freed_objects_are_overwritten(size: int, setup: str) -> None:
-    """The subprocess reports after freeing its object, and again after overwriting freed memory."""
+def count_before_and_after_overwriting(setup: str, secret: str) -> tuple[int, int]:
+    """Count a key's copies in a subprocess while it holds an object, and after it has freed and overwritten that.
+
+    secret: an expression for the object, which calls `key()`.
+    """
     seed = os.urandom(16)
     script = PREPARE + (
-        f"{setup}import hashlib\nseed = bytes.fromhex('{seed.hex()}')\n"
-        f"secret = (hashlib.sha256(seed).digest() * 40)[:{size}]\n"
+        f"{setup}import hashlib\nkey = lambda: hashlib.sha256(bytes.fromhex('{seed.hex()}')).digest()\n"
+        f"secret = {secret}\n"
         "print('held', flush=True)\nsys.stdin.readline()\n"
         "del secret\noverwrite_freed_memory()\nprint('overwritten', flush=True)\nsys.stdin.readline()\n"
     )
     # SHA-256 of the seed is not on the command line, so it is nowhere but in the object.
-    needle = {"secret": (hashlib.sha256(seed).digest() * 40)[:size]}
+    needle = {"key": hashlib.sha256(seed).digest()}
     process = subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     with process:
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stdout.readline() == "held\n"
-        assert find(process.pid, needle)["secret"]
+        before = find(process.pid, needle)["key"]
         process.stdin.write("\n")
         process.stdin.flush()
         assert process.stdout.readline() == "overwritten\n"
-        assert not find(process.pid, needle)["secret"]
+        after = find(process.pid, needle)["key"]
         process.stdin.write("\n")
+    return before, after
+
+
+@pytest.mark.parametrize(
+    ("size", "setup"),
+    [*((size, "") for size in (32, 64, 200, 450, 900)), pytest.param(900, WITHOUT_PROC, id="900-without-proc")],
+)
+def test_freed_objects_are_overwritten(size: int, setup: str) -> None:
+    before, after = count_before_and_after_overwriting(setup, f"key().rjust({size})")
+    assert before
+    assert not after
+
+
+FRAGMENTING = """
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+share_one_heap()
+with contextlib.redirect_stdout(sys.stderr):
+    lock_memory("auto")
+neighbors = []
+
+def fragment(count, size):
+    "Return objects that contain the key. Their neighbors stay allocated, so the kernel does not get the memory back."
+    made = [bytes(size) if index % 20 == 0 else key().center(size) for index in range(count)]
+    neighbors.extend(made[::20])
+    return made
+"""
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        pytest.param("fragment(5_000, 20_000)", id="100-MB-in-malloc"),
+        pytest.param("fragment(200_000, 40)", id="many-small-objects"),
+        pytest.param("ThreadPoolExecutor().submit(fragment, 500, 20_000).result()", id="another-thread"),
+    ],
+)
+def test_a_fragmented_heap_is_overwritten_completely(objects: str) -> None:
+    before, after = count_before_and_after_overwriting(FRAGMENTING, objects)
+    assert before > 400
+    assert not after
+
+
+def test_repeated_overwriting_does_not_grow_a_locked_process() -> None:
+    grown = run(
+        "lock_memory('auto')\n"
+        "def resident_kib(): return int(open('/proc/self/status').read().split('RssAnon:')[1].split()[0])\n"
+        "overwrite_freed_memory()\nbefore = resident_kib()\n"
+        "for _ in range(5): overwrite_freed_memory()\n"
+        "print(resident_kib() - before)"
+    )
+    assert int(grown.split()[-1]) < 5 * 1024
 
 
 async def test_a_later_pass_lets_the_event_loop_run_between_its_steps(monkeypatch: pytest.MonkeyPatch) -> None:
