@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 
 from holdfast.storage.folder_cache import FolderCache
 from holdfast.storage.keys import ancestors_of
+from holdfast.storage.shared_values import SharedValues
 
 BUDGET_BYTES = 128 * 2**20
 """The default memory budget. Sizes are estimated from the records that a value was computed from."""
@@ -131,6 +132,7 @@ class RecordCache:
         self._folder_watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
         self._sealed: OrderedDict[bytes, bytes] = OrderedDict()
         self.folders = FolderCache()
+        self.shared_values = SharedValues()
         self.applies = 0
         """Counts state changes. All reads made while it has the same value see the same state."""
 
@@ -279,6 +281,7 @@ class RecordCache:
                 watch.changed = True
             watches.clear()
         self.folders.clear()
+        self.shared_values = SharedValues()  # a transaction in flight can only add to the old one
         self._values.clear()
         self._candidates.clear()
         self._core, self._engines = _EvictionQueue(), _EvictionQueue()

@@ -32,6 +32,7 @@ from holdfast.storage.keyring import UnknownTerm
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass, frame
 from holdfast.storage.listing import Child
 from holdfast.storage.ranges import fingerprints
+from holdfast.storage.shared_values import SharedValues
 from holdfast.storage.view import View
 
 T = TypeVar("T")
@@ -104,6 +105,8 @@ class Transaction:
         self._recent: deque[str] = deque(maxlen=_RECENT_READS_MAX)
         self.on_skipped: Callable[[Any], None] | None = None
         """In a background job, receives the inconsistency for which an item is skipped (`inconsistency.isolated`)."""
+        self.shared_values = SharedValues() if cache is None else cache.shared_values
+        """Makes a value smaller before it is cached."""
         self.lacks_primary = False
         """Whether this is a write on a performance secondary whose primary is unreachable."""
 

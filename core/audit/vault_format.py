@@ -72,7 +72,8 @@ def vault_caller(
         client_token=hashed_token,
         client_token_accessor=hasher.accessor("client_token_accessor", entry.accessor),
     )
-    return AuditCaller(hashed_token, entry.policies, msgspec.Raw(_json(auth)), in_request)
+    encoded = bytes(memoryview(_json(auth)))  # it is cached, and the encoder's result has spare capacity
+    return AuditCaller(hashed_token, entry.policies, msgspec.Raw(encoded), in_request)
 
 
 def _issue_time(entry: TokenEntry) -> str:

@@ -7,6 +7,9 @@ conflicts with writes in flight. The result is cached until one of those records
 from __future__ import annotations
 
 import dataclasses
+from operator import attrgetter
+
+import msgspec
 
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
@@ -15,16 +18,27 @@ from holdfast.core.identity.provisional import provisional_prefix
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.policy.templates import AliasFacts, EntityPolicies, GroupFacts, Subject
-from holdfast.core.tokens import AuthenticatedToken
+from holdfast.core.tokens import AuthenticatedToken, TokenEntry
 from holdfast.proto.errors import PermissionDenied
+from holdfast.storage.shared_values import SharedValues
 from holdfast.storage.transaction import Transaction
+
+_ROLE_FIELDS = "policies", "type", "metadata", "renewal_data", "path", "mount", "ttl_s", "creation_ttl_s", "max_ttl_s"
+_get_role_fields = attrgetter(*_ROLE_FIELDS)
 
 
 async def with_identity(txn: Transaction, token: AuthenticatedToken) -> AuthenticatedToken:
     """Return the token with its entity's policies attached. Raises PermissionDenied like `policies_of`."""
     if not token.entry.entity_id or token.identity is not None:
         return token
-    return dataclasses.replace(token, identity=await cached_policies_of(txn, token.scope, token.entry.entity_id))
+    identity = await cached_policies_of(txn, token.scope, token.entry.entity_id)
+    return dataclasses.replace(token, entry=_share_role_fields(token.entry, txn.shared_values), identity=identity)
+
+
+def _share_role_fields(entry: TokenEntry, shared: SharedValues) -> TokenEntry:
+    """Return an equal entry that shares the fields which the logins of one role have in common."""
+    values = shared.share(*_get_role_fields(entry))
+    return msgspec.structs.replace(entry, **dict(zip(_ROLE_FIELDS, values, strict=True)))
 
 
 async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> EntityPolicies:
@@ -33,19 +47,20 @@ async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> 
 
     async def load(part: Transaction) -> EntityPolicies:
         try:
-            return await policies_of(part.view(prefix), entity_id)
+            return await policies_of(part.view(prefix), entity_id, part.shared_values)
         except PermissionDenied:
             if await Directory(part.view(prefix)).moved(entity_id) is not None:
                 raise
-        return await policies_of(part.view(provisional_prefix(scope)), entity_id)
+        return await policies_of(part.view(provisional_prefix(scope)), entity_id, part.shared_values)
 
     return await txn.cached((prefix, entity_id), load, intermediate=True)
 
 
-async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:
+async def policies_of(view: StorageView, entity_id: str, shared: SharedValues | None = None) -> EntityPolicies:
     """Return an entity's policies and attributes. Raises PermissionDenied if the entity is disabled or deleted.
 
     view: the identity store of the token's namespace. Reads only the entity, its groups and their ancestors.
+    shared: given if the result will be cached.
     """
     directory = Directory(view)
     entity = await directory.moved(entity_id)
@@ -61,16 +76,19 @@ async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:
     for group in groups:
         for policy in group.policies:
             sources.setdefault(policy, []).append(f"group {group.name}")
+    share = (SharedValues() if shared is None else shared).share
+    aliases = {}
+    for alias in entity.aliases:
+        accessor, metadata, custom_metadata = share(alias.mount_accessor, alias.metadata, alias.custom_metadata)
+        aliases[accessor] = AliasFacts(alias.id, alias.name, metadata, custom_metadata)
+    metadata, origins = share(entity.metadata, {policy: tuple(names) for policy, names in sources.items()})
     subject = Subject(
         entity.id,
         entity.name,
-        entity.metadata,
-        {
-            alias.mount_accessor: AliasFacts(alias.id, alias.name, alias.metadata, alias.custom_metadata)
-            for alias in entity.aliases
-        },
+        metadata,
+        aliases,
         tuple(GroupFacts(group.id, group.name, group.metadata) for group in groups),
         entity.merged_names or (),
         entity.former_names or (),
     )
-    return EntityPolicies(entity.id, subject, {policy: tuple(origins) for policy, origins in sources.items()})
+    return EntityPolicies(entity.id, subject, origins)

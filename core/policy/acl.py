@@ -23,7 +23,7 @@ from holdfast.core.policy.conditions import DETAILS, Conditions, Factor, UnmetCo
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.patterns import Trie, overlaps, priority
-from holdfast.core.policy.rules import Allowed, Capability, Rule
+from holdfast.core.policy.rules import NO_NAMES, Allowed, Capability, Rule
 from holdfast.core.policy.templates import Subject, UnsafePattern
 from holdfast.core.request import Operation
 from holdfast.core.tokens import AuthenticatedToken
@@ -471,7 +471,7 @@ def _single_rule(pattern: str, source: Source) -> MergedRules:
         sources=(source,),
         list_filters=() if rule.list_filter is None else (rule.list_filter,),
         conditions=() if rule.conditions is None else (rule.conditions,),
-        event_types=rule.event_types or frozenset(),
+        event_types=rule.event_types or NO_NAMES,
     )
 
 

@@ -25,6 +25,9 @@ from holdfast.proto.errors import InvalidArgument
 RULES_MAX = 10_000
 """The maximum number of rules in a policy."""
 
+NO_NAMES = frozenset[str]()
+"""The empty set that all rules share. Each new one would take 216 bytes of the cache."""
+
 
 class Capability(enum.StrEnum):
     """A permission that a rule grants. DENY overrides all others."""
@@ -148,14 +151,16 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         denied=_parameters(fields["denied_parameters"]) if "denied_parameters" in fields else {},
         required=frozenset(
             _text(value).lower() for value in _list(fields.get("required_parameters"), "required_parameters")
-        ),
+        )
+        or NO_NAMES,
         min_wrapping_s=_duration(fields.get("min_wrapping_ttl"), "min_wrapping_ttl"),
         max_wrapping_s=_duration(fields.get("max_wrapping_ttl"), "max_wrapping_ttl"),
         event_types=_event_types(fields.get("subscribe_event_types")),
         empty_keys=tuple(key for key in _OFF_IF_EMPTY if key in fields and is_empty_setting(fields[key].value)),
         line=lines.line_and_column(at)[0],
         ignored=_IGNORED_KEYS.intersection(fields)
-        | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities"))),
+        | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities")))
+        or NO_NAMES,
         needs_level_5=LIST_FILTER_KEY in fields,
         needs_level_3=("policy" in fields) == ("capabilities" in fields)
         or (template is not None and templates.UNKNOWN in template.parts),

@@ -125,7 +125,8 @@ class StoredPolicies:
             acl = await self._union(txn, token.scope, token.policies)
             rendered = acl.fill(token.identity.subject, outside=_IDENTITY_MOUNT)
         grants = token.scope.uuid, is_root, token.policies, rendered if any(rendered) else ()
-        return hashlib.sha256(ascii(grants).encode()).digest()
+        (key,) = txn.shared_values.share(hashlib.sha256(ascii(grants).encode()).digest())
+        return key
 
     async def ask(self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:
         """Run a query on compiled rules, in a thread if it is expensive.

@@ -109,7 +109,7 @@ class Subject:
     """The names that it or a merged entity had before a rename. Only denials use them."""
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True, eq=False, slots=True)
 class EntityPolicies:
     """The policies that an entity has, directly and through groups.
 

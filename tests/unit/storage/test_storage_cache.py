@@ -14,6 +14,7 @@ from holdfast.storage.batch import Record
 from holdfast.storage.bulk_view import BulkView
 from holdfast.storage.cache import RecordCache
 from holdfast.storage.keyring import Keyring
+from holdfast.storage.shared_values import CHARACTERS_MAX, VALUES_MAX, SharedValues
 from holdfast.storage.transaction import Transaction
 
 
@@ -290,3 +291,33 @@ async def test_a_record_that_a_bulk_view_skips_is_not_cached_as_missing() -> Non
         await world.put(f"shared/{name}", b"x" * 100)
     assert await world.bulk(200).parsed(["a", "b", "none"], bool) == [True, None, False]
     assert await world.bulk(200).parsed(["a", "b"], bool) == [True, True]
+
+
+def test_equal_values_are_shared() -> None:
+    shared = SharedValues()
+    first, second = (shared.share(f"name-{7}", ("a", str(7)), {"role": "web"}) for _ in range(2))
+    assert first == ("name-7", ("a", "7"), {"role": "web"})
+    assert all(one is other for one, other in zip(first, second, strict=True))
+
+
+def test_sharing_keeps_the_type_and_the_order_of_a_value() -> None:
+    values = (), {}, (("a", "1"),), {"a": "1"}, {"a": "1", "b": "2"}, {"b": "2", "a": "1"}, {"a": "2"}
+    assert repr(SharedValues().share(*values)) == repr(values)
+
+
+def test_shared_values_are_bounded_in_size_and_number() -> None:
+    shared = SharedValues()
+    shared.share({"large": "x" * CHARACTERS_MAX})
+    assert len(shared) == 0
+    shared.share(*map(str, range(VALUES_MAX + 1)))
+    assert 0 < len(shared) <= VALUES_MAX
+
+
+def test_a_cleared_cache_keeps_no_shared_value_of_a_transaction_in_flight() -> None:
+    world = World()
+    txn = world.begin()
+    txn.shared_values.share("before")
+    assert len(world.cache.shared_values) == 1
+    world.cache.clear()
+    txn.shared_values.share("after")
+    assert len(world.cache.shared_values) == 0

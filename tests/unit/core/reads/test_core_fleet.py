@@ -1,5 +1,6 @@
 """The work that a fleet of tokens causes, in compilations, policy evaluations and record reads."""
 
+import hashlib
 from typing import Any
 from unittest.mock import patch
 
@@ -138,6 +139,17 @@ async def test_session_dependencies_do_not_evict_sessions() -> None:
                 assert await node.core.inspector.knows_token(token, "")
                 await node.ask("read", "secret/data/n0/x", token=token)
     assert load.call_count == 0
+
+
+async def test_the_sessions_of_one_role_share_their_equal_fields() -> None:
+    node, tokens = await create_fleet("secret/*", ["a", "b"])
+    for token in tokens:
+        await node.ask("read", "secret/data/a/x", token=token)
+    sessions = (node.core._cache.value(hashlib.sha256(token.encode()).digest()) for token in tokens)
+    first, second = (session.token for session in sessions)
+    assert first.entry.policies is second.entry.policies
+    assert first.entry.metadata is second.entry.metadata
+    assert first.identity.subject.metadata is second.identity.subject.metadata
 
 
 async def test_the_load_shedder_and_the_request_share_one_token_lookup() -> None:

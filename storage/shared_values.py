@@ -1,0 +1,42 @@
+"""Lets cached values share their equal parts, such as the policy names and metadata of all tokens of one role."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import Any, TypeVarTuple
+
+Values = TypeVarTuple("Values")
+
+VALUES_MAX = 4096
+"""The number of values that are remembered. A full table starts again, so values that never repeat cannot keep it."""
+
+CHARACTERS_MAX = 512
+"""The maximum length of a remembered value's repr."""
+
+
+class SharedValues:
+    """Interns strings, bytes, integers, and tuples and dictionaries of strings. The table is dropped on sealing."""
+
+    __slots__ = ("_known",)
+
+    def __init__(self) -> None:
+        self._known: dict[Hashable, Any] = {}
+
+    def share(self, *values: *Values) -> tuple[*Values]:
+        """Return the values, each replaced by an equal one that was given before. None may be modified afterwards."""
+        known = self._known
+        shared: list[Any] = []
+        for value in values:
+            key = (dict, *value.items()) if isinstance(value, dict) else value
+            if key not in known and len(repr(value)) <= CHARACTERS_MAX:
+                if len(known) >= VALUES_MAX:
+                    known.clear()
+                known[key] = value
+            shared.append(known.get(key, value))
+        return tuple(shared)
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+    def __repr__(self) -> str:
+        return f"<SharedValues of {len(self._known)}>"
