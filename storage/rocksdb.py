@@ -48,8 +48,14 @@ from holdfast.proto.errors import Corruption, FailedPrecondition, HoldfastError,
 from holdfast.storage import folder, wal
 from holdfast.storage.store import check_key, check_write
 
-WRITE_BUFFER_BYTES = 16 * 1024 * 1024
-"""The memtable size. A store holds up to twice this in memory while it flushes a memtable."""
+WRITE_BUFFER_BYTES = 6 * 1024 * 1024
+"""The memtable size. A store holds twice this in memory while it flushes a memtable."""
+
+WRITE_BUFFERS_MAX = 5
+"""The number of memtables at which writes wait for a flush. Only a burst on a slow disk needs more than two."""
+
+LEVEL_0_FILES = 10
+"""The number of flushed memtables that start a compaction. Each compaction rewrites level 1, so it should be rare."""
 
 MEMTABLE_FILTER_SHARE = 0.02
 """The size of a memtable's Bloom filter, as a share of the memtable. Most reads are for keys that it does not hold."""
@@ -344,7 +350,10 @@ def _options(*, create: bool) -> Options:
     options.set_paranoid_checks(True)
     options.set_wal_recovery_mode(DBRecoveryMode.tolerate_corrupted_tail_records())
     options.set_write_buffer_size(WRITE_BUFFER_BYTES)
-    options.set_max_write_buffer_number(2)
+    options.set_max_write_buffer_number(WRITE_BUFFERS_MAX)
+    options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES)
+    options.set_level_zero_slowdown_writes_trigger(5 * LEVEL_0_FILES)  # RocksDB's default proportions
+    options.set_level_zero_stop_writes_trigger(9 * LEVEL_0_FILES)
     options.set_memtable_whole_key_filtering(True)
     options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE)
     options.set_max_background_jobs(2)
