@@ -43,6 +43,7 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
     },
     Parameter("sys/notifications/config", "proxied_hosts"): {"proxied_hosts": ["hooks.example"]},
     Parameter("sys/notifications/subscriptions/sample", "authorization"): {"authorization": "Bearer a"},
+    Parameter("sys/notifications/subscriptions/sample", "remove_authorization"): {"remove_authorization": True},
     **{
         Parameter("sys/managed-keys/pkcs11/sample", name): {"key_label": "sample"}
         for name in [
