@@ -1,11 +1,11 @@
 """Decides whether a subscription's owner still has access.
 
 A subscription outlives its owner's token only if that token came directly from a login, and the auth method can confirm
-the login from its own storage (`login_now`) and tell its user from a successor (`account_of_login`). Every other
-subscription needs the token to be valid.
+the login from its own storage (`login_now`). Every other subscription needs the token to be valid.
 
 A loss is final because it cannot be undone in storage, not because someone noticed it: a user, a role or an alias that
-is created again, or moved back, has a new time, and the subscription has the old one.
+is created again, or moved back, has a new time, and the subscription has the old one. A Python plugin has no such
+time (`account_of_login`), so the leader stores the loss when it notices it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table, mount_table
 from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.records import Subscription
-from holdfast.core.plugin import Engine, FeatureLevel
+from holdfast.core.plugin import Engine, FeatureLevel, LoginDenied
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers import holder_credentials
 from holdfast.core.plugin.helpers.imported import IMPORTED
@@ -39,6 +39,12 @@ from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 UNCONFIRMED = "permission denied: the token's user, role or alias was deleted or has changed: log in again"
+
+UNDISTINGUISHED_USER = (
+    "messages are sent, but the owner's plugin cannot tell its user from a later one with the same name, so they can"
+    " outlast the user's deletion. Set the URL with a login to a built-in auth method, such as AppRole, or delete the"
+    " subscription before the user"
+)
 
 _NEWER_ACCOUNT = (
     "permission denied: the token is older than its user or role, which may be another with the same name: log in"
@@ -55,6 +61,7 @@ class Loss(enum.Enum):
     TOKEN = "the owner's token has expired or was revoked"  # noqa: S105
     AUTH_METHOD = "the owner's auth method was disabled"
     ACCOUNT = "the owner's user or role was deleted"
+    PLUGIN_USER = "the owner's plugin rejected the login, and a record such as its user or role was missing"
     ALIAS = "the owner's entity or alias was deleted, or the alias was moved or renamed"
     LOGIN = "the owner's login would now be rejected, lack a policy or get another entity"
     RIGHTS = (
@@ -81,6 +88,7 @@ class Confirmation(NamedTuple):
     gained_policies: frozenset[str]
     """Those that a login would now have besides the token's."""
     expires: datetime
+    warnings: tuple[str, ...] = ()
 
 
 class OwnerLogins:
@@ -117,6 +125,8 @@ class OwnerLogins:
         table = await find_mount_table(txn, scope)
         if table is None or (mount := table.by_uuid.get(login.mount_uuid)) is None:
             return Loss.AUTH_METHOD
+        if login.is_deleted:
+            return Loss.PLUGIN_USER
         account = await self._load_account(txn, scope, mount, login)
         if account.created != (login.account_created or UNDATED):
             return Loss.ACCOUNT
@@ -127,16 +137,18 @@ class OwnerLogins:
             if account.alias and account.alias.lower() != alias.name.lower():
                 return Loss.LOGIN
         gained = await self._find_gained_policies(txn, scope, mount, login, owner.remote_address)
-        return Loss.LOGIN if gained is None else Confirmation(gained, expires)
+        if isinstance(gained, Loss):
+            return gained
+        is_undistinguished = login.is_direct and self._methods[mount.type].account_of_login is None
+        return Confirmation(gained, expires, (UNDISTINGUISHED_USER,) if is_undistinguished else ())
 
     async def _describe(self, txn: Transaction, caller: Caller, entry: TokenEntry, mount: Mount) -> OwnerLogin:
         facts = {key: value for key, value in entry.renewal_data.items() if key not in holder_credentials.KEYS}
-        has_accounts = self._methods[mount.type].account_of_login is not None
         login = OwnerLogin(
             mount_uuid=mount.uuid,
             metadata={**entry.metadata, **facts},
             policies=tuple(policy for policy in entry.policies if policy != DEFAULT_POLICY),
-            is_direct=entry is caller.token and IMPORTED not in facts and has_accounts,
+            is_direct=entry is caller.token and IMPORTED not in facts,
         )
         if await txn.feature_level() < FeatureLevel.V0_9:
             return login
@@ -155,19 +167,32 @@ class OwnerLogins:
 
     async def _find_gained_policies(
         self, txn: Transaction, scope: Scope, mount: Mount, login: OwnerLogin, address: str
-    ) -> frozenset[str] | None:
-        """Return None if the login would be rejected, or lack one of its policies."""
-        if (login_now := self._methods.get(mount.type, NO_HOOKS).login_now) is None:
-            return None
+    ) -> frozenset[str] | Loss:
+        """Return a loss if the login would be rejected, or lack one of its policies."""
+        hooks = self._methods.get(mount.type, NO_HOOKS)
+        if hooks.login_now is None:
+            return Loss.LOGIN
+        missing_before = _count_missing_records(txn)
         try:
-            current = await login_now(login.metadata, txn.view(mount.records(scope)))
+            current = await hooks.login_now(login.metadata, txn.view(mount.records(scope)))
+        except LoginDenied:
+            current = None
         except FailedPrecondition:  # the role has a setting that this node forbids
-            return None
-        if current is None or not set(current.policies).issuperset(login.policies):
-            return None
+            return Loss.LOGIN
+        if current is None:
+            # The hook gives no reason. If it found all that it read, its user still exists, and may only be locked.
+            is_deleted = hooks.account_of_login is None and _count_missing_records(txn) > missing_before
+            return Loss.PLUGIN_USER if is_deleted and await txn.feature_level() >= FeatureLevel.V0_9 else Loss.LOGIN
+        if not set(current.policies).issuperset(login.policies):
+            return Loss.LOGIN
         if login.is_direct and not contained(address, current.bound_cidrs):
-            return None
+            return Loss.LOGIN
         return frozenset(current.policies) - {*login.policies, DEFAULT_POLICY}
+
+
+def _count_missing_records(txn: Transaction) -> int:
+    """Return how many of the records that a transaction has read do not exist."""
+    return sum(not revision for revision in txn.revisions.values())
 
 
 async def _find_alias(txn: Transaction, scope: Scope, entity_id: str, mount: Mount) -> Alias | None:

@@ -17,7 +17,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import rules_path
 from holdfast.core.network.rules import NetworkRules
 from holdfast.core.notifications.filters import selects_attention, selects_type
-from holdfast.core.notifications.logins import Loss, OwnerLogins
+from holdfast.core.notifications.logins import Confirmation, Loss, OwnerLogins
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.pipeline.call import Admitted, CallKind, Target
 from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
@@ -59,6 +59,8 @@ class OwnerAccess:
     """What an owner may receive, in one state and until `expires`. It retains no transaction."""
 
     loss: Loss | None = None
+    warnings: tuple[str, ...] = ()
+    """About the owner's login."""
     event_types: frozenset[str] = frozenset()
     """The selected ones whose routes the owner may use."""
     has_attention: bool = False
@@ -107,7 +109,7 @@ class OwnerAdmission:
             tokens = [await with_identity(txn, await self.requests.assume(txn, one, scope)) for one in requesters]
         except DENIALS:
             return OwnerAccess(loss=Loss.RIGHTS)
-        return await self._admit_tokens(txn, subscription, scope, tokens, now, confirmed.expires)
+        return await self._admit_tokens(txn, subscription, scope, tokens, now, confirmed)
 
     async def admit(
         self, txn: Transaction, subscription: Subscription, tokens: Sequence[AuthenticatedToken], route: str
@@ -134,8 +136,9 @@ class OwnerAdmission:
         scope: Scope,
         tokens: Sequence[AuthenticatedToken],
         now: datetime,
-        expires: datetime,
+        confirmed: Confirmation,
     ) -> OwnerAccess:
+        expires = confirmed.expires
         routes = {one: f"{EVENTS_MOUNT}subscribe/{one}" for one in self.event_types if selects_type(subscription, one)}
         if selects_attention(subscription):
             routes[ATTENTION_ROUTE] = ATTENTION_ROUTE
@@ -163,6 +166,7 @@ class OwnerAdmission:
         )
         granting = sorted(rule.pattern for rule in policies[0].rules if rule.granted_types)
         return OwnerAccess(
+            warnings=confirmed.warnings,
             event_types=frozenset(admitted.keys() - {ATTENTION_ROUTE}),
             has_attention=ATTENTION_ROUTE in admitted,
             guards=[self._to_guard(read) for read in reads],

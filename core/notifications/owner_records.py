@@ -17,9 +17,10 @@ class OwnerLogin(Redacted, frozen=True, kw_only=True):
     """What the auth method needs to find the user or the role."""
     policies: tuple[str, ...]
     is_direct: bool = False
-    """Whether it issued the owner's token itself, and not an ancestor. Vault's logins record too little to count,
-    and so do those of a method without `account_of_login`."""
+    """Whether it issued the owner's token itself, and not an ancestor. Vault's logins record too little to count."""
     account_created: datetime | UnsetType = UNSET
     """`Account.created` of its user or role. Unset below feature level 8, where every account is `UNDATED`."""
     alias_assigned: datetime | UnsetType = UNSET
     """`Alias.assigned` of the alias through which a direct login got its entity."""
+    is_deleted: bool = False
+    """Whether the leader has seen `Loss.PLUGIN_USER`. From level 8."""

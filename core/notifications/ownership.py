@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from holdfast.core.notifications.filters import selects_type
-from holdfast.core.notifications.logins import UNCONFIRMED, Loss
+from holdfast.core.notifications.logins import UNCONFIRMED, UNDISTINGUISHED_USER, Loss
 from holdfast.core.notifications.messages import ITEM_TYPES
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.rights import OwnerRights
@@ -43,7 +43,10 @@ class Ownership:
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
         """Return the warnings about a write's filters. Only they mention unnamed types, which may be unwanted."""
         rights = self._rights()
-        return await rights.list_warnings(subscription) or tuple(await rights.list_unnamed_types(subscription))
+        warnings = await rights.list_warnings(subscription)
+        if set(warnings) - {UNDISTINGUISHED_USER}:
+            return warnings
+        return (*await rights.list_unnamed_types(subscription), *warnings)
 
     async def _check_owner(self, ctx: HandlerContext, subscription: Subscription) -> None:
         if ctx.caller.token.num_uses:

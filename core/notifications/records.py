@@ -130,7 +130,8 @@ class Progress(Redacted, frozen=True, kw_only=True):
     failing_since: datetime | None = None
     error: str = ""
     warnings: tuple[str, ...] = ()
-    """Why the owner would get nothing that a filter selects, as of the last survey. From level 8."""
+    """Why the owner would get nothing that a filter selects, or may outlast its user, as of the last survey.
+    From level 8."""
     has_failed_message: bool = False
     """Whether a message that is not a gap has failed, and none has arrived since. From level 8."""
     format: int = FORMAT

@@ -102,12 +102,13 @@ class OwnerRights:
         return "" if loss is None else loss.text
 
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
-        """Return why the owner would get nothing, or nothing that one of the filters selects."""
+        """Return why the owner would get nothing, or nothing that a filter selects, and warn about the login."""
 
         async def explain(access: OwnerAccess) -> tuple[str, ...]:
             if access.loss is not None:
                 return (access.loss.text,)
-            return tuple(await self._read(lambda txn: Coverage(txn, subscription, access).list_warnings()))
+            of_filters = await self._read(lambda txn: Coverage(txn, subscription, access).list_warnings())
+            return (*of_filters, *access.warnings)
 
         return await self._ask(subscription, explain)
 

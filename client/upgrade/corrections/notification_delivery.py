@@ -19,10 +19,10 @@ CORRECTIONS = (
     Correction(
         feature="Audit and monitoring",
         area="subscriptions of a Python plugin's logins",
-        change="A subscription whose URL is set with a login to a Python plugin that has `login_now` ends with that"
-        " token, as with other plugins. An existing one still outlives its token, and resumes if its deleted user is"
-        " created again",
-        action="Set the URL of each such subscription with an AppRole login, or delete the owner's alias with the user",
+        change="A subscription that a login to a Python plugin with `login_now` owns has a warning. From feature level"
+        " 8, it is listed in `attention`, and [ends](../operations/notifications.md#logins-to-a-python-plugin) when"
+        " the leader sees that its user is missing",
+        action="Set the URL of each such subscription with an AppRole login, or delete it before its user",
         reason="security",
         advisories=("HF-210",),
         wider_access="",

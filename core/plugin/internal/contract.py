@@ -204,9 +204,9 @@ LoginRefused = LoginDenied
 class RenewsLogins(Protocol):
     """An auth method that re-checks a login when its token is renewed.
 
-    Without this hook, tokens can be renewed up to their own limits. A notification subscription outlives its owner's
-    token only with both this hook and `account_of_login` (`accounts.py`). Notifications reuse their results until a
-    record that they read changes, so both should only read the view.
+    Without this hook, tokens can be renewed up to their own limits, and a notification subscription ends with its
+    owner's token. Notifications reuse its result until a record that it read changes, so it should only read the view.
+    If it returns None after reading a record that does not exist, the user counts as deleted, and the end is final.
     """
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:

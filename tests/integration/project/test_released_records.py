@@ -34,6 +34,7 @@ GATED: dict[str, str] = {
     "core.identity.records:Alias.assigned": "`entity_of_login` and the alias's write set it only at the level",
     "core.notifications.owner_records:OwnerLogin.account_created": "`OwnerLogins` sets it only at the level",
     "core.notifications.owner_records:OwnerLogin.alias_assigned": "`OwnerLogins` sets it only at the level",
+    "core.notifications.owner_records:OwnerLogin.is_deleted": "`OwnerLogins` reports its loss only at the level",
     "core.identity.records:Alias.claimed_name": "`entity_of_login` sets it only at the level",
     "core.identity.records:Entity.settings_revision": "`Directory` sets it only at the level",
     "core.identity.records:Group.settings_revision": "`Directory` sets it only at the level",

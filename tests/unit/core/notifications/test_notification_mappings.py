@@ -1,7 +1,7 @@
-"""A provider's user needs no mapping. Deleting one ends the user's subscriptions, whenever they were created."""
+"""Deleting a provider's user mapping, or a Python plugin's user, ends subscriptions whenever they were created."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from unittest import mock
@@ -14,7 +14,9 @@ from support.virtual.simulated_sites import PERFORMANCE, Site
 
 from holdfast.auth import ldap
 from holdfast.auth.common.ldap_search import Person
-from holdfast.core.notifications.logins import Loss
+from holdfast.auth.userpass import UserpassMethod
+from holdfast.core.notifications.logins import UNDISTINGUISHED_USER, Loss
+from holdfast.core.plugin import Login, LoginDenied, StorageView
 from holdfast.proto.errors import PermissionDenied
 
 APP = f"{SUBSCRIPTIONS}/app"
@@ -184,3 +186,97 @@ def test_deletion_counts_only_in_its_namespace() -> None:
         assert (await ask(site, "read", f"bank/{APP}"))["warnings"] == []
 
     run(test)
+
+
+class PluginMethod:
+    """Has `login_now` as its only hook, and rejects the users that have the policy `locked`."""
+
+    kind, type, help = "auth", "userpass", "A Python plugin."
+
+    def __init__(self) -> None:
+        self._users = UserpassMethod()
+        self.paths = self._users.paths
+
+    async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
+        login = await self._users.login_now(metadata, view)
+        return None if login is None or "locked" in login.policies else login
+
+
+(USERPASS,) = (one for one in METHODS if one.name == "userpass")
+PLUGIN = replace(USERPASS, engine=PluginMethod)
+
+
+async def enable_plugin(site: Site) -> Holder:
+    holder = Holder(site, PLUGIN)
+    await holder.enable()
+    await site.write("sys/policies/acl/owner", policy=POLICY)
+    await holder.write_account("owner")
+    return holder
+
+
+def test_plugins_login_outlives_its_token_with_a_warning() -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        owner = await log_in(site, await enable_plugin(site))
+        written = await owner.cluster.request("update", APP, {"url": URL}, token=owner.token)
+        assert list(written.warnings) == (await ask(owner, "read", APP))["warnings"] == [UNDISTINGUISHED_USER]
+        await owner.write("auth/token/revoke-self")
+        assert await is_sent(inbox, site, after_s=70)
+        (item,) = (await ask(site, "read", "sys/attention"))["items"]
+        assert (item["path"], item["detail"]) == (APP, UNDISTINGUISHED_USER)
+
+    run(test, PLUGIN)
+
+
+@pytest.mark.parametrize("level", [below_level_8, nullcontext])
+def test_next_leader_knows_that_a_plugins_user_was_deleted(level) -> None:
+    async def test(inbox: Inbox, leader: Site, follower: Site, _other: Site) -> None:
+        with level():
+            holder = await enable_plugin(leader)
+            await subscribe(await log_in(leader, holder))
+        assert await is_sent(inbox, leader)
+        await ask(follower, "delete", holder.account)
+        await asyncio.sleep(1)
+        await holder.write_account("owner")
+        leader.cluster.crash()
+        await asyncio.sleep(10)
+        assert not await is_sent(inbox, follower)
+        assert (await ask(follower, "read", APP))["warnings"] == [Loss.PLUGIN_USER.text]
+        await (await log_in(follower, Holder(follower, PLUGIN))).write(APP, url=URL)
+        assert await is_sent(inbox, follower)
+
+    run(test, PLUGIN, count=3, as_members=True)
+
+
+def test_plugins_user_that_is_locked_or_deleted_below_level_8_is_only_suspended() -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        holder = await enable_plugin(site)
+        await subscribe(await log_in(site, holder))
+        with below_level_8():
+            await ask(site, "delete", holder.account)
+            assert not await is_sent(inbox, site)
+            await holder.write_account("owner")
+        await site.write(holder.account, token_policies=["owner", "locked"])
+        assert not await is_sent(inbox, site)
+        await site.write(holder.account, token_policies=["owner"], password="another password")
+        assert await is_sent(inbox, site)
+
+    run(test, PLUGIN)
+
+
+def test_plugin_that_raises_its_rejection_delays_no_other_subscription() -> None:
+    class RaisingMethod(PluginMethod):
+        async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
+            if (login := await super().login_now(metadata, view)) is None:
+                raise LoginDenied("invalid credentials", why="no such user")
+            return login
+
+    async def test(inbox: Inbox, site: Site) -> None:
+        holder = await enable_plugin(site)
+        await subscribe(await log_in(site, holder), "plugin")
+        await subscribe(site)
+        await ask(site, "delete", holder.account)
+        assert await is_sent(inbox, site)
+        await holder.write_account("owner")
+        assert (await ask(site, "read", f"{SUBSCRIPTIONS}/plugin"))["warnings"] == [Loss.PLUGIN_USER.text]
+
+    run(test, replace(PLUGIN, engine=RaisingMethod))

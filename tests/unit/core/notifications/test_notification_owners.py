@@ -24,16 +24,14 @@ from support.virtual.notified_sites import (
     run_notified,
     subscribe,
 )
-from support.virtual.owner_logins import CREDENTIAL, METHODS, Holder, Method, below_level_8, replace_providers
+from support.virtual.owner_logins import CREDENTIAL, METHODS, Holder, Method, replace_providers
 from support.virtual.simulated_sites import PERFORMANCE, Site
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.cert import CertMethod
-from holdfast.core.notifications import logins
 from holdfast.core.notifications.coverage import SEES_NO_SECRET
 from holdfast.core.notifications.logins import Loss
 from holdfast.core.notifications.owner_access import OwnerAdmission
-from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN
 from holdfast.core.notifications.records import subscription_path
 from holdfast.core.plugin.helpers.imported import IMPORTED
@@ -170,8 +168,7 @@ async def test_child_of_a_login_does_not_outlive_its_token(inbox: Inbox, site: S
     assert not await is_sent(inbox, site)
 
 
-@pytest.mark.parametrize("hook", ["login_now", "account_of_login"])
-def test_login_that_its_method_cannot_confirm_does_not_outlive_its_token(hook: str, monkeypatch) -> None:
+def test_login_that_its_method_cannot_confirm_does_not_outlive_its_token(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(inbox: Inbox, site: Site) -> None:
         owner = await log_in_approle(site)
         assert await list_warnings(owner) == [ENDS_WITH_TOKEN]
@@ -179,22 +176,7 @@ def test_login_that_its_method_cannot_confirm_does_not_outlive_its_token(hook: s
         await ask(site, "update", "sys/leases/revoke-prefix/auth/approle/login")
         assert not await is_sent(inbox, site)
 
-    monkeypatch.delattr(ApproleMethod, hook)
-    run_notified(test)
-
-
-def test_released_subscription_of_a_method_without_accounts_outlives_its_token(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def test(inbox: Inbox, site: Site) -> None:
-        as_released = mock.patch.object(logins, "OwnerLogin", lambda **given: OwnerLogin(**given | {"is_direct": True}))
-        with below_level_8(), as_released:
-            owner = await log_in_approle(site)
-            await subscribe(owner)
-        await owner.write("auth/token/revoke-self")
-        assert await is_sent(inbox, site)
-        await ask(site, "delete", "auth/approle/role/ada")
-        assert not await is_sent(inbox, site)
-
-    monkeypatch.delattr(ApproleMethod, "account_of_login")
+    monkeypatch.delattr(ApproleMethod, "login_now")
     run_notified(test)
 
 
