@@ -258,9 +258,10 @@ class Leadership:
             if progress.connected:
                 self._replicate(node_id, progress, heartbeat=True)
 
-    def committed(self, now_s: float) -> None:
+    def committed(self, now_s: float, *, is_busy: bool) -> None:
         """Schedule a message that tells the followers the new commit index, because no heartbeat is due to carry it."""
-        self._commit_due_s = min(self._commit_due_s, now_s + self._timing.commit_lag_s)
+        lag_s = self._timing.busy_commit_lag_s if is_busy else self._timing.commit_lag_s
+        self._commit_due_s = min(self._commit_due_s, now_s + lag_s)
 
     def send_commit_if_due(self, now_s: float) -> None:
         """Announce the commit index if the scheduled Commit message is due."""

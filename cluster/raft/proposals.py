@@ -120,6 +120,11 @@ class Proposals:
         )
 
     @property
+    def is_busy(self) -> bool:
+        """Whether the recent proposals often found another one pending."""
+        return self._overlap > OVERLAP_MIN
+
+    @property
     def is_gathering(self) -> bool:
         """Whether the queued proposals should wait for others, even if they are due.
 
@@ -127,7 +132,7 @@ class Proposals:
         """
         return (
             self._all_may_wait
-            and self._overlap > OVERLAP_MIN
+            and self.is_busy
             and 0 < len(self._queue) < min(GATHERED_MAX, self._group_count)
             and self._queue_bytes < self._group_bytes
         )

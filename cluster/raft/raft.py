@@ -1450,7 +1450,7 @@ class Raft(Chassis):
             self._appended = False
             leadership.broadcast(now_s)
         elif self.commit > committed:
-            leadership.committed(now_s)
+            leadership.committed(now_s, is_busy=self.proposals.is_busy)
         leadership.send_commit_if_due(now_s)
         leadership.confirm_reads()
         if maintenance:

@@ -65,6 +65,7 @@ class Timing:
     server_stabilization_s: the default for how long a learner must be healthy before it is promoted.
     gather_s: how long after an entry the proposals that may wait are gathered for the next one.
     commit_lag_s: how long a new commit index waits for the next entries before it is announced separately.
+    busy_commit_lag_s: replaces `commit_lag_s` while proposals overlap, so that the next entry is likely to come soon.
     tick_s: the minimum interval between runs of maintenance work.
     rest_s: how much longer maintenance may wait while the node is idle.
     """
@@ -103,7 +104,8 @@ class Timing:
     scrub_bytes_per_s: int = 4 * MIB
     server_stabilization_s: float = 0.0
     gather_s: float = 0.01
-    commit_lag_s: float = 0.02
+    commit_lag_s: float = 0.005
+    busy_commit_lag_s: float = 0.02
     tick_s: float = 0.01
     rest_s: float = 0.25
 

@@ -142,6 +142,7 @@ class Stage:
             heartbeat_s=0.04,
             idle_heartbeat_s=0.04,
             commit_lag_s=0.0,
+            busy_commit_lag_s=0.0,
             tick_s=0.0,
             rest_s=0.1,
             step_down_s=0.3,

@@ -158,7 +158,14 @@ class SingleMachine:
             wake=lambda: None,
             on_applied=lambda _index, changed: self.changed.extend(changed),
             timing=timing
-            or Timing(heartbeat_s=0.04, idle_heartbeat_s=0.04, commit_lag_s=0.0, step_down_s=0.3, challenge_s=math.inf),
+            or Timing(
+                heartbeat_s=0.04,
+                idle_heartbeat_s=0.04,
+                commit_lag_s=0.0,
+                busy_commit_lag_s=0.0,
+                step_down_s=0.3,
+                challenge_s=math.inf,
+            ),
             limits=replace(limits or Limits(), groups_in_flight=1000),  # an entry for each proposal
         )
         self.machine.eligible = True

@@ -29,6 +29,22 @@ def test_commit_index_is_piggybacked_or_sent_shortly_after() -> None:
     assert node.take(Commit, "c") == []
 
 
+@pytest.mark.parametrize(("overlapping", "lag_s"), [(1, 0.005), (4, 0.02)])
+def test_only_a_busy_leader_delays_the_commit_index_for_longer(overlapping: int, lag_s: float) -> None:
+    node = SingleMachine(timing=Timing())
+    node.lead()
+    node.acknowledge("c")
+    node.advance(1 / 32)
+    for _ in range(overlapping):
+        node.propose(put(b"k", b"v"))
+    node.take(Commit)
+    node.acknowledge("b")
+    node.advance(lag_s * 0.9)
+    assert node.take(Commit) == []
+    node.advance(lag_s * 0.2)
+    assert node.only(Commit, "c").index == node.machine.commit
+
+
 def test_commit_index_precedes_read_index_response() -> None:
     node = SingleMachine(timing=Timing(commit_lag_s=0.005))
     node.lead()
