@@ -167,6 +167,7 @@ class ServerSummary:
     elections: the increase of the Raft term during the workloads.
     anonymous_mib: the highest memory usage of all its processes, without mapped files.
     version: the version of a server other than Holdfast.
+    first_anonymous_mib: its memory without mapped files after the first workload, before any later one inflates it.
     """
 
     name: str
@@ -175,6 +176,7 @@ class ServerSummary:
     elections: int | None = None
     anonymous_mib: float | None = None
     version: str = ""
+    first_anonymous_mib: float | None = None
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import median
 
 from holdfast.benchmarks import results_page, targets
-from holdfast.benchmarks.record import Comparison, Series
+from holdfast.benchmarks.record import Comparison, Series, ServerSummary
 from holdfast.benchmarks.results_page import Row
 from holdfast.benchmarks.servers.contract import WITH_WORKERS
 
@@ -40,7 +40,7 @@ def markdown(found: Comparison, verdicts: Sequence[targets.Verdict] = ()) -> str
             *_table(
                 [{"request": kind, "Python calls outside Raft": f"{calls:.0f}"} for kind, calls in found.calls.items()]
             ),
-            *_table([_server_row(found, server.name) for server in found.servers]),
+            *_table([_server_row(found, server) for server in found.servers]),
             *format_failures(found),
         ]
     )
@@ -120,11 +120,23 @@ def _list_vault_advantages(run: Comparison) -> list[str]:
         }
         if figures := [name for name in is_better if is_better[name]]:
             lines.append(f"- {first.workload}: {', '.join(figures)}")
-    own_mib, vault_mib = (run.total(server, "anonymous_mib") for server in (run.servers[0].name, "vault"))
-    if own_mib and vault_mib and vault_mib < own_mib:
-        size = f" with {run.fleet.size.secrets:,} secrets" if run.fleet else ""
-        lines.append(f"- memory of all nodes{size}: MiB without mapped files, {vault_mib:,.0f} against {own_mib:,.0f}")
+    lines += _list_memory_advantage(run)
     return ["", results_page.VAULT_WINS, "", *lines] if lines else []
+
+
+def _list_memory_advantage(run: Comparison) -> list[str]:
+    """Return a line if Vault had less memory than the first server, at its highest or after the first workload."""
+    own = run.servers[0]
+    vault = next((server for server in run.servers if server.name == "vault"), own)
+    samples = {
+        "highest MiB": (vault.anonymous_mib, own.anonymous_mib),
+        "MiB after the first workload": (vault.first_anonymous_mib, own.first_anonymous_mib),
+    }
+    size = f" with {run.fleet.size.secrets:,} secrets" if run.fleet else ""
+    for name, (vault_mib, own_mib) in samples.items():
+        if vault_mib and own_mib and vault_mib < own_mib:
+            return [f"- memory of all nodes{size}: {name}, {vault_mib:,.0f} against {own_mib:,.0f}"]
+    return []
 
 
 def _worker_pairs(run: Comparison) -> list[tuple[Series, Series]]:
@@ -143,13 +155,15 @@ def _workers_row(run: Comparison, single: Series, parallel: Series) -> Row:
     }
 
 
-def _server_row(run: Comparison, name: str) -> Row:
+def _server_row(run: Comparison, server: ServerSummary) -> Row:
+    name = server.name
     return {
         "server": name,
         "operations": format_whole(sum(series.operations for series in run.series if series.server == name)),
         "failed requests": format_whole(run.total(name, "failed")),
         "elections": format_whole(run.total(name, "elections")),
         MEMORY: format_whole(run.total(name, "anonymous_mib")),
+        "the same after the first workload": format_whole(server.first_anonymous_mib),
         "idle CPU ms per second": format_whole(run.at_rest(name) * 1000 or None),
     }
 

@@ -76,12 +76,18 @@ class Runner:
         series: list[Series] = []
         aborted: dict[str, str] = {}
         memory: dict[str, float] = {}
+        first_memory: dict[str, float] = {}
         first_terms = terms = read_terms()
 
         def collect() -> Comparison:
             elections = {name: term - first_terms[name] for name, term in terms.items()}
             totals = [
-                dataclasses.replace(each, elections=elections.get(each.name), anonymous_mib=memory.get(each.name))
+                dataclasses.replace(
+                    each,
+                    elections=elections.get(each.name),
+                    anonymous_mib=memory.get(each.name),
+                    first_anonymous_mib=first_memory.get(each.name),
+                )
                 for each in summaries
             ]
             other_cores = max((each.other_cores or 0.0 for each in series), default=None)
@@ -101,6 +107,7 @@ class Runner:
             for server in servers:
                 if pids := server.pids():
                     memory[server.name] = max(memory.get(server.name, 0.0), anonymous_mib(pids))
+                    first_memory.setdefault(server.name, memory[server.name])
             on_progress(collect())
         terms = read_terms()
         return collect()

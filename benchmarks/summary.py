@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from holdfast.benchmarks import report, results_page, targets
-from holdfast.benchmarks.fleet.workloads import WORKLOADS
+from holdfast.benchmarks.fleet.workloads import FIXED_RATES, WORKLOADS
 from holdfast.benchmarks.results_page import MeasurementsError, Row, Section
 
 TITLE = "# Benchmark results"
@@ -21,7 +21,7 @@ _IDLE = "idle"
 _REQUESTS = {
     _MIX: "the fleet mix, saturated",
     _LIGHT_MIX: "the fleet mix at 100 requests a second",
-    "aws-get": "a cached read through the AWS API; Vault uses its own API",
+    "aws-get": "a cached read through the AWS API (Vault uses its own API)",
     "login-jwt": "a JWT login",
     "renew": "a token renewal",
     "put": "a write",
@@ -35,6 +35,7 @@ LABELS = {**_REQUESTS, _IDLE: "three nodes at rest", **_COMMANDS}
 """The workloads of the headline."""
 
 _OTHER_LABELS = {
+    **{name: f"the fleet mix at {rate:,} requests a second" for name, rate in FIXED_RATES.items()},
     "get": "a cached read",
     "azure-get": "a cached read through the Azure API",
     "list": "a list of a folder",
@@ -59,7 +60,7 @@ _DIFFERENCES = (
     "Both servers have the same data, and get the same requests over Vault's HTTP API, unless a row names another.\n"
     "The command `holdfast` uses gRPC. The fleet mix and the 200 writes a second go to all nodes, and the other\n"
     "comparisons to the leader. Holdfast's followers serve reads, while Vault's standby nodes forward them. Holdfast\n"
-    "gains from batching, so its advantage is smaller at low request rates. The ratios also depend on the machine:\n"
+    "batches concurrent requests, so each costs more at low request rates. The ratios also depend on the machine:\n"
     "[repeat the run](../docs/development/benchmarks.md) on yours.\n\n"
     "A median omits periodic work, so the cost at rest also has a row for the totals of all rounds. These last\n"
     "seconds, so one job can dominate that row, such as the first\n"

@@ -166,6 +166,7 @@ def _p95_ms(results: Sequence[Result]) -> float:
 
 def _count_successes(measure: str, results: Sequence[Result]) -> Row:
     failures = Counter(result.failure for result in results if result.failure)
-    served = f"{len(results) - failures.total()} of {len(results)}, p95 {_p95_ms(results):.0f} ms"
+    successes = len(results) - failures.total()
+    served = f"{successes} of {len(results)}" + (f", p95 {_p95_ms(results):.0f} ms" if successes else "")
     value = "; ".join([served, *(f"{failure} ({count})" for failure, count in failures.items())])
     return Row(measure, "all", value, is_met=not failures, cost=failures.total())

@@ -164,6 +164,15 @@ def test_report_names_the_figures_in_which_vault_did_better() -> None:
     assert "did better" not in report.markdown(run_of(put_series("holdfast", 1.0), put_series("vault", 2.0)), [])
 
 
+def test_a_later_peak_does_not_hide_that_vault_needed_less_memory() -> None:
+    servers = [
+        ServerSummary("holdfast", None, anonymous_mib=500, first_anonymous_mib=450),
+        ServerSummary("vault", None, anonymous_mib=900, first_anonymous_mib=400),
+    ]
+    run = replace(run_of(put_series("holdfast", 1.0), put_series("vault", 2.0)), servers=servers)
+    assert "with 100,000 secrets: MiB after the first workload, 400 against 450" in report.markdown(run, [])
+
+
 def test_one_part_measures_every_headline_target_in_full() -> None:
     part = PARTS["main"]
     headlines = {target.workload for target in targets.read(targets.DEFAULT, targets.FLEET) if target.headline}
