@@ -28,23 +28,25 @@ def test_logins_are_evaluated_by_a_follower_and_secrets_are_written_at_the_prima
             client.logical.write(f"{BASE}/secondary/enable", {"token": token})
         follower = next(node for node in secondary.cluster.nodes if node is not secondary.cluster.leader())
 
-        def log_in_and_renew() -> bool:
+        def log_in() -> str:
             with secondary.client(follower.api_address, token="") as anonymous:
-                issued = anonymous.logical.write("auth/approle/login", login).auth["client_token"]
-            with secondary.client(follower.api_address, token=issued) as application:
-                return bool(application.logical.write("auth/token/renew-self", {}).auth)
+                return str(anonymous.logical.write("auth/approle/login", login).auth["client_token"])
 
-        eventually(log_in_and_renew, "the follower serves")  # this login creates the entity, at the primary
+        issued = eventually(log_in, "the follower serves")  # this login creates the entity, at the primary
         secondary.cluster.wait_for_workers()
 
-        def evaluates_both() -> bool:
-            """A follower hands a write over after a conflict or while it lags, so one attempt may not suffice."""
+        def is_evaluated(path: str, data: dict[str, str], token: str) -> bool:
+            """A follower forwards a write that is occasional, conflicts or finds it lagging, so one may not suffice."""
             applied = secondary.metric(follower, APPLIED) or 0
-            return log_in_and_renew() and secondary.metric(follower, APPLIED) == applied + 2
+            with secondary.client(follower.api_address, token=token) as application:
+                for _ in range(2):
+                    assert application.logical.write(path, data).auth
+            return (secondary.metric(follower, APPLIED) or 0) > applied
 
-        eventually(evaluates_both, "the follower evaluates a login and a renewal")
+        eventually(lambda: is_evaluated("auth/approle/login", login, ""), "the follower evaluates a login")
+        eventually(lambda: is_evaluated("auth/token/renew-self", {}, issued), "the follower evaluates a renewal")
         before = secondary.metric(follower, APPLIED)
         with secondary.client(follower.api_address) as here:
-            assert here.kv.put("shared", {"from": "secondary"}).version == 2
+            assert [here.kv.put("shared", {"from": "secondary"}).version for _ in range(2)] == [2, 3]
         assert there.kv.get("shared").data == {"from": "secondary"}
         assert secondary.metric(follower, APPLIED) == before
