@@ -11,7 +11,7 @@ import ssl
 import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -231,7 +231,8 @@ class _Measurement:
         self._cluster.send_all([build_request(path, self._cluster.root_token, settings) for path in paths])
 
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with closing(writer), suppress(OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
+        with ExitStack() as stack, suppress(OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
+            stack.callback(writer.transport.abort)  # the event loop ends before an orderly TLS shutdown could
             while True:
                 head = (await reader.readuntil(b"\r\n\r\n")).lower()
                 length = int(head.partition(b"content-length:")[2].partition(b"\r")[0])
