@@ -105,10 +105,10 @@ def test_sealing_overwrites_a_large_cache_while_memory_is_locked(tmp_path: Path)
             client.logical.write("sys/mounts/planted", {"type": "transit"})
             client.logical.write("planted/keys/key", {"exportable": True})
             exported = client.logical.read("planted/export/encryption-key/key").data["keys"]["1"]
+        node.stop()  # so that its files can be copied, and the metadata then reaches memory only through the cache
         secrets = keys_of(running, node, tmp_path) | {"transit key": base64.b64decode(exported)}
         secrets["cached metadata"] = VALUE.encode()
-        node.stop()
-        running.restart([node])  # so that the metadata reaches memory only through the cache
+        running.restart([node])
         running.cluster.wait_serving()
 
         with running.client() as client:
