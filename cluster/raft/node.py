@@ -270,15 +270,15 @@ class RaftNode:
         else:
             self._tick()
 
-    def _set_timer(self, machine: Raft) -> None:
+    def _set_timer(self, machine: Raft, *, ticked_s: float) -> None:
         """Set the tick timer to fire no later than the Raft algorithm's next deadline."""
         now_s, due_s = self._runtime.monotonic(), machine.due_s
-        if due_s <= now_s:  # work that is still overdue after a tick is waiting for an event
+        if due_s <= ticked_s:  # work that was already due when the last tick began is waiting for an event
             due_s = now_s + self._timing.tick_s
         if due_s < self._timer_due_s and not self._ended:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_later(due_s - now_s + _EARLY_S, self._on_timer)
+            self._timer = self._loop.call_later(max(0.0, due_s - now_s) + _EARLY_S, self._on_timer)
             self._timer_due_s = due_s
 
     def _wake(self) -> None:
@@ -290,8 +290,9 @@ class RaftNode:
         self._tick_scheduled = self._reading_sockets = False
         machine = self._machine
         if machine is not None:
+            began_s = self._runtime.monotonic()
             self._guarded(machine.doTick)
-            self._set_timer(machine)
+            self._set_timer(machine, ticked_s=began_s)
 
     def _guarded(self, step: Callable[[], None]) -> None:
         """Run one step of the Raft algorithm and notify the listeners.

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import uvloop
@@ -448,6 +449,24 @@ def test_a_transfer_that_may_still_happen_has_an_unknown_outcome() -> None:
     leadership.advance(0.2)
     assert isinstance(_transfer_timeout_error(machine.leadership), OutcomeUnknown)
     assert isinstance(_transfer_timeout_error(None), OutcomeUnknown)
+
+
+@pytest.mark.parametrize(("due_s", "timer_s"), [(100.5, 100.5), (99.0, 101.0 + Timing.tick_s)])
+async def test_only_work_that_was_due_before_a_tick_waits_for_the_tick_interval(due_s: float, timer_s: float) -> None:
+    times_s = iter([100.0, 101.0])
+    node = RaftNode(
+        member=member("a"),
+        initial_members=members("abc"),
+        journal_store=MemoryStore(),
+        state=MemoryHome(),
+        links=LoopLinks(LoopNetwork(), "a"),
+        runtime=Runtime(monotonic=lambda: next(times_s), rng=random.Random(1), on_fatal=lambda _error: None),
+    )
+    node._loop = asyncio.get_running_loop()
+    node._machine = Mock(due_s=due_s, turns=node._turns)
+    node._tick()
+    node._timer.cancel()
+    assert node._timer_due_s == timer_s
 
 
 @pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])
