@@ -22,7 +22,7 @@ from holdfast.cluster.raft.lineage import encode_opening
 from holdfast.cluster.raft.messages import TimeoutNow
 from holdfast.cluster.raft.node import RaftNode, _transfer_timeout_error
 from holdfast.cluster.raft.raft import Raft
-from holdfast.cluster.raft.timing import Limits
+from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
     AlreadyExists,
