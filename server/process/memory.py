@@ -18,7 +18,8 @@ import itertools
 import os
 import resource
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Literal
 
@@ -45,8 +46,11 @@ _BLIND_STEPS = 12
 _BLIND_HEAP_BYTES = 2**32
 """The assumed size of malloc's heap in that case."""
 
-_OBJECT_SIZES = range(48, 512 + 1, 16)
-"""The size classes of Python's own allocator that can hold a key. It leaves larger objects to malloc."""
+_OBJECT_SIZES = range(16, 512 + 1, 16)
+"""The size classes of Python's own allocator. It leaves larger objects to malloc."""
+
+_SMALLEST_OBJECTS: dict[int, Callable[[], object]] = {16: object, 32: partial(complex, 0, 0)}
+"""Objects that fill the blocks that are too small for bytes. No key fits there, but their pool may have held keys."""
 
 _POOL_FILLER_SIZE = 480
 """The largest size class that fills a pool of Python's allocator to within 16 bytes of its end."""
@@ -167,7 +171,7 @@ def _overwrite_objects() -> Iterator[None]:
 
     The empty pools, which serve any size, are filled first and stay allocated, so that each is overwritten only once.
     """
-    pools: list[list[bytes]] = []
+    pools: list[list[object]] = []
     yield from _take_objects(_POOL_FILLER_SIZE, pools)
     for size in _OBJECT_SIZES:
         yield from _take_objects(size, [])
@@ -176,15 +180,15 @@ def _overwrite_objects() -> Iterator[None]:
         yield
 
 
-def _take_objects(size: int, taken: list[list[bytes]]) -> Iterator[None]:
+def _take_objects(size: int, taken: list[list[object]]) -> Iterator[None]:
     """Allocate zeroed objects of one size class until the process has to grow for them."""
-    length = size - sys.getsizeof(b"")
+    create = _SMALLEST_OBJECTS.get(size) or partial(bytes, size - sys.getsizeof(b""))
     for step in itertools.count(1):
         yield
-        objects = [b""] * _count_step_blocks(size)  # allocated first, so that it does not count as growth
+        objects: list[object] = [None] * _count_step_blocks(size)  # allocated first, so that it is not seen as growth
         before = _read_data_bytes()
         for index in range(len(objects)):
-            objects[index] = bytes(length)
+            objects[index] = create()
         after = _read_data_bytes()
         taken.append(objects)
         is_exhausted = after > before if before and after else step >= _BLIND_STEPS

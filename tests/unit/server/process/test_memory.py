@@ -122,6 +122,24 @@ def test_a_fragmented_heap_is_overwritten_completely(objects: str) -> None:
     assert not after
 
 
+@pytest.mark.parametrize("small_object", ["object()", "complex(index)"], ids=["16-bytes", "32-bytes"])
+def test_a_freed_pool_is_overwritten_after_smaller_objects_have_reused_its_start(small_object: str) -> None:
+    reusing = f"""
+class Keys(list):
+    def __del__(self):
+        global neighbors
+        self.clear()
+        neighbors = []
+        for index in range(50_000):
+            neighbors.append(small := {small_object})
+            if index > 10_000 and id(small) % 16_384 < 256:  # it is among the first of its pool
+                break
+"""
+    before, after = count_before_and_after_overwriting(reusing, "Keys(key() for _ in range(10_000))")
+    assert before > 9_000
+    assert not after
+
+
 def test_repeated_overwriting_does_not_grow_a_locked_process() -> None:
     grown = run(
         "lock_memory('auto')\n"
