@@ -22,12 +22,15 @@ class SharedValues:
     def __init__(self) -> None:
         self._known: dict[Hashable, Any] = {}
 
-    def share(self, *values: *Values) -> tuple[*Values]:
-        """Return the values, each replaced by an equal one that was given before. None may be modified afterwards."""
+    def share(self, *values: *Values, kind: str = "") -> tuple[*Values]:
+        """Return the values, each replaced by an equal one that was given before. None may be modified afterwards.
+
+        kind: dictionaries are shared only within a kind, so that modifying one by mistake cannot change another kind.
+        """
         known = self._known
         shared: list[Any] = []
         for value in values:
-            key = (dict, *value.items()) if isinstance(value, dict) else value
+            key = (dict, kind, *value.items()) if isinstance(value, dict) else value
             if key not in known and len(repr(value)) <= CHARACTERS_MAX:
                 if len(known) >= VALUES_MAX:
                     known.clear()

@@ -79,9 +79,12 @@ async def policies_of(view: StorageView, entity_id: str, shared: SharedValues | 
     share = (SharedValues() if shared is None else shared).share
     aliases = {}
     for alias in entity.aliases:
-        accessor, metadata, custom_metadata = share(alias.mount_accessor, alias.metadata, alias.custom_metadata)
+        accessor, metadata, custom_metadata = share(
+            alias.mount_accessor, alias.metadata, alias.custom_metadata, kind="identity"
+        )
         aliases[accessor] = AliasFacts(alias.id, alias.name, metadata, custom_metadata)
-    metadata, origins = share(entity.metadata, {policy: tuple(names) for policy, names in sources.items()})
+    (metadata,) = share(entity.metadata, kind="identity")
+    (origins,) = share({policy: tuple(names) for policy, names in sources.items()}, kind="policies")
     subject = Subject(
         entity.id,
         entity.name,

@@ -152,6 +152,18 @@ async def test_the_sessions_of_one_role_share_their_equal_fields() -> None:
     assert first.identity.subject.metadata is second.identity.subject.metadata
 
 
+async def test_a_plugin_that_modifies_its_callers_metadata_grants_no_policy() -> None:
+    node, tokens = await create_fleet("secret/*", ["a", "b"])
+    for token in tokens:
+        await node.ask("read", "secret/data/a/x", token=token)
+    sessions = (node.core._cache.value(hashlib.sha256(token.encode()).digest()) for token in tokens)
+    first, second = (session.token for session in sessions)
+    first.caller.token.metadata["admin"] = first.caller.token.renewal_data["admin"] = "false"
+    assert "admin" not in second.identity.subject.metadata  # which policy templates use
+    first.caller.facts.metadata["admin"] = "false"
+    assert "admin" not in second.identity.policies
+
+
 async def test_the_load_shedder_and_the_request_share_one_token_lookup() -> None:
     node, (token,) = await create_fleet("secret/*", ["a"])
     with count(Admission, "_look_up_token") as look_up:
