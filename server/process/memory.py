@@ -6,7 +6,7 @@ share one malloc heap, so this also reaches what other threads have freed. It do
 malloc caches for each other thread, stacks, or the unused part of a block that is allocated again.
 
 The time grows with the free memory. Later passes may run while the node is serving again, so they yield to the event
-loop between steps.
+loop between steps, and stop early if the node needs the blocks that they hold.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Literal
+from weakref import WeakKeyDictionary
 
 import structlog
 
@@ -39,6 +40,9 @@ OVERWRITE_DELAYS_S = (2.0, 10.0, 30.0)
 STEP_PAUSE_S = 0.001
 _STEP_BLOCKS_MAX = 4096
 _STEP_BYTES_MAX = 1024 * 1024
+
+_GROWTH_BYTES_MAX = 1024 * 1024
+"""A pass in steps stops once other work has grown the heap by this much, for lack of the blocks that the pass holds."""
 
 _BLIND_STEPS = 12
 """The number of steps for each block size if the size of the process is unknown."""
@@ -62,6 +66,9 @@ CACHED_BYTES_MAX = 1032
 """malloc keeps blocks up to this size in caches of each thread (glibc's tcache, seven of each size)."""
 
 _CACHED_BLOCKS = 32
+
+_is_pass_waiting: WeakKeyDictionary[asyncio.AbstractEventLoop, bool] = WeakKeyDictionary()
+"""For each event loop that is running a pass in steps, whether another pass must follow."""
 
 log = structlog.stdlib.get_logger("holdfast.server.memory")
 
@@ -142,13 +149,32 @@ def overwrite_freed_memory_soon() -> None:
     loop = asyncio.get_running_loop()
     loop.call_soon(overwrite_freed_memory)
     for delay_s in OVERWRITE_DELAYS_S:
-        loop.call_later(delay_s, _run_in_steps, _overwrite_steps())
+        loop.call_later(delay_s, _start_pass)
+
+
+def _start_pass() -> None:
+    """Start a pass in steps, or have one follow the pass that is running.
+
+    Overlapping passes would take the blocks that the other frees, and hold them while the process has to grow.
+    """
+    loop = asyncio.get_running_loop()
+    is_running = loop in _is_pass_waiting
+    _is_pass_waiting[loop] = is_running
+    if not is_running:
+        _run_in_steps(_overwrite_steps())
 
 
 def _run_in_steps(steps: Iterator[None]) -> None:
-    for _ in steps:
-        asyncio.get_running_loop().call_later(STEP_PAUSE_S, _run_in_steps, steps)
-        return
+    loop = asyncio.get_running_loop()
+    is_finished = True  # also if a step raises
+    try:
+        for _ in steps:
+            is_finished = False
+            loop.call_later(STEP_PAUSE_S, _run_in_steps, steps)
+            break
+    finally:
+        if is_finished and _is_pass_waiting.pop(loop):
+            loop.call_soon(_start_pass)
 
 
 def overwrite_freed_memory() -> None:
@@ -159,32 +185,31 @@ def overwrite_freed_memory() -> None:
 
 def _overwrite_steps() -> Iterator[None]:
     gc.collect()  # reference cycles left by finished requests may hold secret values and tokens
-    yield from _overwrite_objects()
+    yield
+    _overwrite_objects()
+    yield
     if (libc := _load_glibc()) is not None:
         _overwrite_cached_blocks(libc)
         yield from _overwrite_malloc_blocks(libc)
         libc.malloc_trim(0)  # only saves memory; while memory is locked, it releases just the end of the heap
 
 
-def _overwrite_objects() -> Iterator[None]:
+def _overwrite_objects() -> None:
     """Overwrite the free blocks of Python's allocator.
 
     The empty pools, which serve any size, are filled first and stay allocated, so that each is overwritten only once.
+    This is one step: objects that other work created meanwhile would need new memory, and keep it allocated.
     """
     pools: list[list[object]] = []
-    yield from _take_objects(_POOL_FILLER_SIZE, pools)
+    _take_objects(_POOL_FILLER_SIZE, pools)
     for size in _OBJECT_SIZES:
-        yield from _take_objects(size, [])
-    while pools:
-        pools.pop()
-        yield
+        _take_objects(size, [])
 
 
-def _take_objects(size: int, taken: list[list[object]]) -> Iterator[None]:
+def _take_objects(size: int, taken: list[list[object]]) -> None:
     """Allocate zeroed objects of one size class until the process has to grow for them."""
     create = _SMALLEST_OBJECTS.get(size) or partial(bytes, size - sys.getsizeof(b""))
     for step in itertools.count(1):
-        yield
         objects: list[object] = [None] * _count_step_blocks(size)  # allocated first, so that it is not seen as growth
         before = _read_data_bytes()
         for index in range(len(objects)):
@@ -204,10 +229,15 @@ def _overwrite_malloc_blocks(libc: ctypes.CDLL) -> Iterator[None]:
     end = libc.sbrk(0)
     heap = range(end - (_read_data_bytes() or _BLIND_HEAP_BYTES), end)  # another allocator's blocks are never in it
     last: int | None = None
+    growth = 0
     for size in _MALLOC_SIZES:
         for count in itertools.count():
             if count % _count_step_blocks(size) == 0:
+                before = libc.sbrk(0)
                 yield
+                growth += max(0, libc.sbrk(0) - before)
+            if growth > _GROWTH_BYTES_MAX:
+                break
             if block := _allocate_zeroed(libc, size):
                 ctypes.c_void_p.from_address(block).value = last
                 last = block

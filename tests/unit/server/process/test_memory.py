@@ -168,4 +168,52 @@ async def test_a_later_pass_lets_the_event_loop_run_between_its_steps(monkeypatc
     while not done.is_set():
         iterations += 1
         await asyncio.sleep(0)
-    assert len(set(seen)) == len(seen) > 20
+    assert len(set(seen)) == len(seen) > 10
+
+
+async def test_later_passes_of_repeated_seals_never_overlap(monkeypatch: pytest.MonkeyPatch) -> None:
+    events: list[str] = []
+
+    def steps() -> Iterator[None]:
+        events.append("start")
+        yield from [None] * 3
+        events.append("end")
+
+    monkeypatch.setattr(memory, "OVERWRITE_DELAYS_S", (0.0,))
+    monkeypatch.setattr(memory, "STEP_PAUSE_S", 0.0)
+    monkeypatch.setattr(memory, "overwrite_freed_memory", lambda: None)
+    monkeypatch.setattr(memory, "_overwrite_steps", steps)
+    for _ in range(2):
+        events.clear()
+        for _ in range(5):
+            memory.overwrite_freed_memory_soon()
+        for _ in range(100):
+            await asyncio.sleep(0)
+        assert events == ["start", "end"] * 2
+
+
+def test_a_pass_in_steps_does_not_make_a_busy_process_grow() -> None:
+    grown = run(
+        "from holdfast.server.process import memory\n"
+        "libc = memory._load_glibc()\n"
+        "buffers = [bytes(60_000) for _ in range(2_000)]\n"
+        "del buffers[::2]\n"
+        "before = peak = libc.sbrk(0)\n"
+        "for step, _ in enumerate(memory._overwrite_malloc_blocks(libc)):\n"
+        "    peak = max(peak, libc.sbrk(0))\n"
+        "    del buffers[:4]\n"
+        "    buffers += [bytes(60_000) for _ in range(4)] if step % 2 else []\n"
+        "    buffers += [bytes(100_000) for _ in range(2)] if step < 200 else []\n"
+        "print(peak - before)"
+    )
+    assert int(grown) < 4 * 2**20
+
+
+def test_objects_created_during_a_pass_do_not_keep_new_memory() -> None:
+    grown = run(
+        "from holdfast.server.process import memory\n"
+        "overwrite_freed_memory()\nbefore = memory._read_data_bytes()\n"
+        "kept = [[bytes(200) for _ in range(100)] for _ in range(3) for _ in memory._overwrite_steps()]\n"
+        "print(memory._read_data_bytes() - before - 256 * 100 * len(kept))"
+    )
+    assert int(grown) < 4 * 2**20
