@@ -101,6 +101,7 @@ class Filling:
         if leader is None:
             return
 
+        deleted_after = self._deleted + len(batch.deletes)  # several open requests may delete the same secrets
         end_wait = partial(self._waiting.discard, self._asked)
         self._waiting.add(self._asked)
         self._world.after(TIMEOUT_S, end_wait)
@@ -113,7 +114,7 @@ class Filling:
                     self._rejected = self._reached_reserve = True
             elif batch.deletes:
                 self._world.trace.count("deleted without room", leader.node_id)
-                self._deleted = min(self._stored, self._deleted + 50)
+                self._deleted = max(self._deleted, deleted_after)
                 self._rejected = self._deleted < self._stored
 
         front = self._fronts[leader.node_id]
