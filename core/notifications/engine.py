@@ -170,7 +170,7 @@ class NotificationsEngine:
         await _check_named(ctx)
         level = await tree.feature_level()
         level.require(FeatureLevel.V0_8, "a notification subscription")
-        if ctx.data["authorization"]:
+        if ctx.data["authorization"] or ctx.data["remove_authorization"]:
             level.require(FeatureLevel.V0_9, "a subscription's authorization")
         before = await _find(ctx, tree)
         subscription = self._apply_settings(ctx, before or await self._create(ctx, tree), level)
