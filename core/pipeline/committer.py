@@ -256,7 +256,7 @@ class Committer:
         fitted = batch if recorder is None else recorder.fit(batch)
         if evaluated.passes_fence and evaluated.needs_entry:
             fitted = TokenRevocation(*msgspec.structs.astuple(fitted))
-        is_contended = self.writers.record_object(lock_key, self.runtime.monotonic()) or txn is not begun
+        may_wait = call.is_occasional and not self.writers.record_object(lock_key, self.runtime.monotonic())
         proposal = Proposal(
             fitted,
             stable_at=stable_at,
@@ -264,7 +264,7 @@ class Committer:
             needs_entry=evaluated.needs_entry,
             decided_s=evaluated.decided_s,
             passes_fence=evaluated.passes_fence,
-            may_wait=call.is_occasional and not is_contended,
+            may_wait=may_wait and txn is begun,  # other writes may be queued behind one that was evaluated again
         )
         proposing = self._propose(call, proposal)
         match await (self.logins.track(proposing) if _is_local_login(call) else proposing):

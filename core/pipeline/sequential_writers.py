@@ -40,20 +40,19 @@ class SequentialWriters:
         return writer_gap_s < SEQUENCE_GAP_S
 
     def record_object(self, lock_key: str, now_s: float) -> bool:
-        """Record a write under an object's lock, if any, and return whether it continues a sequence of such writes."""
+        """Record an occasional write under an object's lock, if any, and return whether it closely follows another."""
         return bool(lock_key) and self._measure_gap_s(lock_key, now_s) < SEQUENCE_GAP_S
 
     def _measure_gap_s(self, name: str, now_s: float) -> float:
         """Record a write under a name, and return the time since the previous one."""
-        self._forget_old_writes(now_s)
+        if now_s - self._rotated_s >= REMEMBERED_S:
+            self._forget_old_writes(now_s)
         key = hash(name)
         previous_s = self._written_s.get(key, self._written_earlier_s.get(key))
         self._written_s[key] = now_s
         return _NEVER if previous_s is None else now_s - previous_s
 
     def _forget_old_writes(self, now_s: float) -> None:
-        age_s = now_s - self._rotated_s
-        if age_s >= REMEMBERED_S:
-            self._written_earlier_s = self._written_s if age_s < 2 * REMEMBERED_S else {}
-            self._written_s = {}
-            self._rotated_s = now_s
+        self._written_earlier_s = self._written_s if now_s - self._rotated_s < 2 * REMEMBERED_S else {}
+        self._written_s = {}
+        self._rotated_s = now_s
