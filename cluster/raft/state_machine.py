@@ -39,11 +39,15 @@ from holdfast.storage.store import Store
 REQUEST_WINDOW_MS = 120_000
 """How long a request id is retained, in cluster time. Retries must arrive well within it; core rejects older ones."""
 
-PRUNED_BACKLOG_MAX = 16
-"""An apply removes at most this many expired request records more than twice the number that it adds.
+PRUNING_STEP = 32
+"""Expired request records are removed in steps of about this many.
 
-The records of a burst expire together, and removing them all at once would delay the writes that follow.
+Each step opens a scan, which costs as much as several removals. The records of a burst expire together, and removing
+them all at once would delay the writes that follow.
 """
+
+PRUNING_INTERVAL_MS = 500
+"""An apply takes a step after this much cluster time, or after half a step's records were added."""
 
 DATA = b"d"
 _REQUEST = b"r"
@@ -118,6 +122,8 @@ class StateMachine:
             raise Corruption(f"the state has records but no header; {REBUILD_ADVICE}")
         self._digests = {self.applied.index: self.state_digest}
         self._pruned_to = _REQUEST_TIME
+        self._pruned_ms = 0
+        self._added_since_pruning = 0
 
     @property
     def store(self) -> Store:
@@ -298,12 +304,17 @@ class StateMachine:
         """
         if now_ms <= self.request_window_ms:
             return []
+        self._added_since_pruning += len(renewed)
+        limit = max(PRUNING_STEP, 2 * self._added_since_pruning)
+        if 2 * self._added_since_pruning < PRUNING_STEP and now_ms - self._pruned_ms < PRUNING_INTERVAL_MS:
+            return []
+        self._pruned_ms = now_ms
+        self._added_since_pruning = 0
         keys: list[bytes] = []
         end = _REQUEST_TIME + _U64.pack(now_ms - self.request_window_ms)
         if self._pruned_to >= end:
             return []
         scan = self._store.scan(self._pruned_to, end)
-        limit = PRUNED_BACKLOG_MAX + 2 * len(renewed)
         index_keys = [index_key for index_key, _ in islice(scan, limit)]
         # Records added by this apply may already be expired, if its entries span more than the window.
         added = (_REQUEST_TIME + _U64.pack(time_ms) for time_ms, _ in renewed.values())

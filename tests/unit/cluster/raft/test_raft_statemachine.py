@@ -10,7 +10,7 @@ from support.virtual.raft_machine import entries_of, members, put
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate
 from holdfast.cluster.raft.entries import Kind, follow
-from holdfast.cluster.raft.state_machine import PRUNED_BACKLOG_MAX, REQUEST_WINDOW_MS, AppliedMeta, StateMachine
+from holdfast.cluster.raft.state_machine import PRUNING_INTERVAL_MS, PRUNING_STEP, REQUEST_WINDOW_MS, AppliedMeta, StateMachine
 from holdfast.proto.errors import Corruption, Fatal
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Record, Replicated, RequestRecord
 
@@ -98,19 +98,22 @@ def test_request_id_expires_after_idempotency_window() -> None:
     assert list(store.scan(b"r", b"u")) == []
 
 
-@pytest.mark.parametrize("added", [0, 1, 40])
-def test_the_request_ids_of_a_burst_are_removed_in_steps_that_outpace_new_ones(added: int) -> None:
-    store = MemoryStore()
+@pytest.mark.parametrize(("added", "pause_ms", "scans"), [(0, PRUNING_INTERVAL_MS, 100), (1, 1, 7), (40, 1, 100)])
+def test_the_request_ids_of_a_burst_are_removed_in_steps_that_outpace_new_ones(
+    added: int, pause_ms: int, scans: int
+) -> None:
+    store = CountingStore()
     machine = StateMachine(store)
     burst = [put(b"k", b"1", request=b"old-%d" % number) for number in range(200)]
     machine.apply(entries_of(machine.applied, *burst, term=1, time_ms=1000))
     remaining = [len(burst)]
-    for step in range(13):
+    for step in range(100):
         writes = [put(b"k", b"2", request=b"new-%d-%d" % (step, number)) for number in range(added)]
-        machine.apply(entries_of(machine.applied, put(b"k", b"2"), *writes, term=1, time_ms=2 * REQUEST_WINDOW_MS))
-        remaining.append(len(list(store.scan(b"rold", b"rolf"))))
-    assert remaining[0] - remaining[1] == PRUNED_BACKLOG_MAX + 2 * added
-    assert remaining[-1] == 0
+        time_ms = 2 * REQUEST_WINDOW_MS + step * pause_ms
+        machine.apply(entries_of(machine.applied, put(b"k", b"2"), *writes, term=1, time_ms=time_ms))
+        remaining.append(len(list(MemoryStore.scan(store, b"rold", b"rolf"))))
+    assert remaining[0] - remaining[1] == max(PRUNING_STEP, 2 * added)
+    assert (remaining[-1], len(store.scanned_from)) == (0, scans)
 
 
 def test_apply_does_not_rescan_expired_request_ids() -> None:
@@ -132,7 +135,7 @@ def test_expired_request_ids_are_removed_at_chunk_end() -> None:
     first = entries_of(machine.applied, put(b"k", b"1", request=b"a"), term=1, time_ms=1000)
     late = entries_of(first[-1], put(b"k", b"2", request=b"b"), term=1, time_ms=REQUEST_WINDOW_MS * 3)
     machine.apply([*first, *late])
-    machine.apply(entries_of(late[-1], put(b"k", b"3"), term=1, time_ms=REQUEST_WINDOW_MS * 3 + 1))
+    machine.apply(entries_of(late[-1], put(b"k", b"3"), term=1, time_ms=REQUEST_WINDOW_MS * 3 + PRUNING_INTERVAL_MS))
     assert len(list(store.scan(b"t", b"u"))) == 1
 
 
