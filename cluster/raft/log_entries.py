@@ -3,7 +3,7 @@
 The *base* is the position before the first entry: index 0 in a new log, and later the last entry that was compacted or
 covered by a snapshot.
 
-Of the applied entries, only the last 4 MiB of payload stay in memory. An older entry is read from the journal when a
+Of the applied entries, only the last 2 MiB of payload stay in memory. An older entry is read from the journal when a
 lagging member needs it, and must match the digest that stayed in memory; otherwise the node stops.
 """
 

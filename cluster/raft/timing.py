@@ -163,7 +163,7 @@ class Limits:
     tick_bytes: int = 4 * MIB
     log_tail: int = 5000
     log_tail_bytes: int = 64 * MIB
-    log_memory_bytes: int = 4 * MIB
+    log_memory_bytes: int = 2 * MIB
     log_lag: int = 100_000
     log_lag_bytes: int = 256 * MIB
     snapshot_chunk_bytes: int = 256 * KIB
