@@ -153,7 +153,7 @@ def fleet(
         raise click.UsageError("the plugin workloads need a binary plugin: name it with --plugin")
     part = PARTS[part_name]
     if names:
-        part = replace(part, workloads=dict.fromkeys(names, KINDS), single_round=(), counts_calls=False)
+        part = replace(part, workloads=dict.fromkeys(names, KINDS), single_round=(), round_factors={}, counts_calls=False)
     elif plugin:
         part = replace(part, workloads={**part.workloads, **PLUGIN_SERVERS})
     specs = specs or part.servers
@@ -191,7 +191,7 @@ def fleet(
         run = label(
             runner.measure(
                 [ServerSummary(each.name, None, version=each.read_version()) for each in clusters],
-                _plan_jobs(fleets, part, size),
+                _plan_jobs(fleets, part, size, plan),
                 plan,
                 lambda: {each.name: each.read_term() for each in clusters},
                 lambda so_far: save(_mark_unfinished(label(so_far), part), json_file),
@@ -260,12 +260,12 @@ def _load(
     return {loaded.cluster.name: loaded for loaded in threads.map(load, clusters)}
 
 
-def _plan_jobs(fleets: Mapping[str, Fleet], part: Part, size: FleetSize) -> Iterator[Job]:
+def _plan_jobs(fleets: Mapping[str, Fleet], part: Part, size: FleetSize, plan: Plan) -> Iterator[Job]:
     """Yield the jobs. The native workloads come last, because they may add secrets to the folder that is listed."""
     loaded = size.names
     for name in sorted(part.workloads, key=NATIVE_WORKLOADS.__contains__):
         clusters = [each.cluster for each in fleets.values() if each.cluster.kind in part.workloads[name]]
-        rounds = 1 if name in part.single_round else None
+        rounds = part.count_rounds(name, plan.rounds)
         if name in WORKLOADS:
             yield replace(WORKLOADS[name].bind(fleets), rounds=rounds), clusters
             continue

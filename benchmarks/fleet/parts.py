@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from holdfast.benchmarks.fleet.population import TARGET_SIZE
 from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, KEY_WORKLOADS, WORKLOADS, WRITER_WORKLOADS
@@ -27,12 +27,18 @@ class Part:
     """The kinds of cluster that run each workload."""
     single_round: Collection[str] = ()
     """The workloads that get only one round, to keep the run short."""
+    round_factors: Mapping[str, int] = field(default_factory=dict)
+    """The workloads that get a multiple of the rounds. Otherwise one compaction would decide their result."""
     size: FleetSize = TARGET_SIZE
     servers: Sequence[str] = ("holdfast", "vault")
     workers: int = 0
     counts_calls: bool = False
     vault_mode: bool = True
     seconds: float = SECONDS
+
+    def count_rounds(self, workload: str, rounds: int) -> int:
+        """Return a workload's number of rounds in a run whose ordinary workloads have `rounds`."""
+        return 1 if workload in self.single_round else rounds * self.round_factors.get(workload, 1)
 
 
 def _select(*names: str) -> dict[str, Sequence[str]]:
@@ -70,6 +76,7 @@ _MAIN = Part(
         "get-crowd-everywhere",
     ),
     single_round=(*_PLOT_ONLY, "snapshot"),
+    round_factors={"put-200": 4},
     size=replace(TARGET_SIZE, names=SECRETS),
     seconds=3.0,
 )
@@ -92,6 +99,7 @@ _SIZING = Part(
 _RELEASE = Part(
     f"A comparison with {RELEASE}",
     dict.fromkeys(("get-fleet", "get-new-tls", "put", *(each.name for each in WRITER_WORKLOADS)), ("holdfast",)),
+    round_factors={each.name: 2 for each in WRITER_WORKLOADS},
     size=_MAIN.size,  # a smaller fleet does not fill the caches
     servers=("holdfast", f"holdfast@{RELEASE}"),
     seconds=2.0,
