@@ -153,7 +153,9 @@ def fleet(
         raise click.UsageError("the plugin workloads need a binary plugin: name it with --plugin")
     part = PARTS[part_name]
     if names:
-        part = replace(part, workloads=dict.fromkeys(names, KINDS), single_round=(), round_factors={}, counts_calls=False)
+        part = replace(
+            part, workloads=dict.fromkeys(names, KINDS), single_round=(), round_factors={}, counts_calls=False
+        )
     elif plugin:
         part = replace(part, workloads={**part.workloads, **PLUGIN_SERVERS})
     specs = specs or part.servers

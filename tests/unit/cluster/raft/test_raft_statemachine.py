@@ -10,7 +10,13 @@ from support.virtual.raft_machine import entries_of, members, put
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate
 from holdfast.cluster.raft.entries import Kind, follow
-from holdfast.cluster.raft.state_machine import PRUNING_INTERVAL_MS, PRUNING_STEP, REQUEST_WINDOW_MS, AppliedMeta, StateMachine
+from holdfast.cluster.raft.state_machine import (
+    PRUNING_INTERVAL_MS,
+    PRUNING_STEP,
+    REQUEST_WINDOW_MS,
+    AppliedMeta,
+    StateMachine,
+)
 from holdfast.proto.errors import Corruption, Fatal
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Record, Replicated, RequestRecord
 
@@ -89,7 +95,7 @@ def test_request_id_expires_after_idempotency_window() -> None:
     late = entries_of(edge[-1], put(b"k", b"3", request=b"r"), term=1, time_ms=1001 + REQUEST_WINDOW_MS)
     assert machine.apply(late).outcomes == [[Applied(3)]]
     # The old record's expiry index entry is removed; the renewed record stays.
-    after = entries_of(late[-1], put(b"x", b"y"), term=1, time_ms=1002 + REQUEST_WINDOW_MS)
+    after = entries_of(late[-1], put(b"x", b"y"), term=1, time_ms=1001 + REQUEST_WINDOW_MS + PRUNING_INTERVAL_MS)
     machine.apply(after)
     assert machine.duplicate_of(b"r") == b"response to r"
     assert len(list(store.scan(b"t", b"u"))) == 1
