@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,8 @@ from holdfast.benchmarks import results_page, targets
 
 MEASURED = "measured"
 """The heading of the only column of a benchmark without a baseline."""
+
+_P95 = re.compile(r"\bp95 (\d+) ms")
 
 figures_option = click.option(
     "--figures",
@@ -62,10 +65,21 @@ def markdown(figures: Figures) -> str:
         vault_cost = vault[measure].cost if measure in vault else None
         values = [rows[measure].value if measure in rows else "-" for rows in columns.values()]
         table.append([measure, row.target, *values, _judge(row, vault_cost)])
-        if row.cost is not None and vault_cost is not None and vault_cost < row.cost:
-            vault_wins.append(f"- {measure}: {vault[measure].value} against {row.value}")
+        if measure in vault and _is_better(vault[measure], row):
+            vault_wins.append(f"- {measure}: Vault's {vault[measure].value} against Holdfast's {row.value}")
     text = results_page.format_table(["measure", "target", *columns, ""], table)
     return "\n".join([text, "", results_page.VAULT_WINS, "", *vault_wins]) if vault_wins else text
+
+
+def _is_better(row: Row, other: Row) -> bool:
+    """Compare the costs. If they are equal, as when neither server failed a request, a p95 in the values decides."""
+    if row.cost is None or other.cost is None:
+        return False
+    if row.cost != other.cost:
+        return row.cost < other.cost
+    p95 = _P95.search(row.value)
+    other_p95 = _P95.search(other.value)
+    return p95 is not None and other_p95 is not None and int(p95[1]) < int(other_p95[1])
 
 
 def _judge(row: Row, vault_cost: float | None) -> str:

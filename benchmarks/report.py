@@ -129,13 +129,13 @@ def _list_memory_advantage(run: Comparison) -> list[str]:
     own = run.servers[0]
     vault = next((server for server in run.servers if server.name == "vault"), own)
     samples = {
-        "highest MiB": (vault.anonymous_mib, own.anonymous_mib),
-        "MiB after the first workload": (vault.first_anonymous_mib, own.first_anonymous_mib),
+        "highest memory of all nodes": (vault.anonymous_mib, own.anonymous_mib),
+        "memory of all nodes after the first workload": (vault.first_anonymous_mib, own.first_anonymous_mib),
     }
-    size = f" with {run.fleet.size.secrets:,} secrets" if run.fleet else ""
+    size = f", with {run.fleet.size.secrets:,} secrets" if run.fleet else ""
     for name, (vault_mib, own_mib) in samples.items():
         if vault_mib and own_mib and vault_mib < own_mib:
-            return [f"- memory of all nodes{size}: {name}, {vault_mib:,.0f} against {own_mib:,.0f}"]
+            return [f"- {name}{size}: Vault's {vault_mib:,.0f} MiB against Holdfast's {own_mib:,.0f} MiB"]
     return []
 
 

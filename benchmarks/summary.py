@@ -52,7 +52,8 @@ _SERVERS = ("holdfast", "vault")
 _BESIDE_VAULT = ": holdfast / vault"
 _NOT_MET = (targets.MISSED, targets.NOT_MEASURED)
 _MIX_EXPLAINED = (
-    "The fleet mix is 96% reads, 2% logins and 2% writes, on all nodes.\n"
+    "The fleet mix is 96% reads, 2% logins and 2% writes, on all nodes. The repeated gRPC reads are Holdfast's best\n"
+    "case: one token reads cached secrets. No workload over Vault's API reached that rate.\n"
     "A ratio is Holdfast's CPU time divided by Vault's in the adjacent round: the median, with the lowest and\n"
     "highest. It can therefore differ from the quotient of two columns. Targets are judged before rounding."
 )
@@ -60,13 +61,21 @@ _DIFFERENCES = (
     "Both servers have the same data, and get the same requests over Vault's HTTP API, unless a row names another.\n"
     "The command `holdfast` uses gRPC. The fleet mix and the 200 writes a second go to all nodes, and the other\n"
     "comparisons to the leader. Holdfast's followers serve reads, while Vault's standby nodes forward them. Holdfast\n"
-    "batches concurrent requests, so each costs more at low request rates. The ratios also depend on the machine:\n"
+    "batches concurrent requests, so its lead is smaller at low request rates. The ratios also depend on the machine:\n"
     "[repeat the run](../docs/development/benchmarks.md) on yours.\n\n"
-    "A median omits periodic work, so the cost at rest also has a row for the totals of all rounds. These last\n"
-    "seconds, so one job can dominate that row, such as the first\n"
+    "A median omits periodic work, so the cost at rest also has a row for the totals of all rounds. A round is\n"
+    "short, so one job can dominate that row, such as the first\n"
     "[usage count](../docs/operations/monitoring.md#usage-gauges) after the data is loaded.\n\n"
     "The OCSP requests repeat and have no nonce, so Holdfast signs each response only once a second. With a nonce,\n"
-    "it signs every response: expect it to use more CPU time than Vault."
+    "it signs every response. That was not measured, and may need more CPU time than Vault."
+)
+_WINS_EXPLAINED = (
+    "Each row is a workload in which Vault had less CPU time, a lower p50 or p95 latency, more throughput or less\n"
+    "memory, by any margin. Where a row has several latencies, the p95 decides."
+)
+_MISSES_EXPLAINED = (
+    "The tables above mark their own missed targets. Where the measured value is a ratio to Vault or to an earlier\n"
+    "release, so is the target. [Benchmarks](../docs/development/benchmarks.md) describes each workload."
 )
 _ALL_CORES = (
     "A Vault node uses all cores. A Holdfast node uses about one, unless it has\n"
@@ -120,8 +129,8 @@ def format_page(file: Path) -> str:
         return [f"[{section.title}]({file.name}#{anchor})", section.commit or "not recorded"]
 
     def list_other_misses(section: Section) -> list[Row]:
-        missed = [row for row in section.rows() if _is_missed(row)]
-        return [row for row in missed if section is not headline or row["measure"] not in shown]
+        marked = {name for name, _figures in section.vault_wins} | (shown if section is headline else set())
+        return [row for row in section.rows() if _is_missed(row) and row["measure"] not in marked]
 
     paragraphs = [
         results_page.list_warnings(text),
@@ -148,13 +157,14 @@ def format_page(file: Path) -> str:
         "\n".join(f"- {line}" for line in _list_conditions(headline)),
         _DIFFERENCES,
         "## Where Vault wins",
+        _WINS_EXPLAINED,
         _tabulate(
             ["workload", "Vault did better in", "figures", "commit"],
-            ([name, figures, *cite(each)] for each in sections for name, figures in list_vault_wins(each)),
+            ([*cells, *cite(each)] for each in sections for cells in _describe_vault_wins(each)),
         ),
         _ALL_CORES,
         "## Other missed targets",
-        "The first two tables mark the missed targets of the headline.",
+        _MISSES_EXPLAINED,
         _tabulate(
             ["measure", "target", "measured", "figures", "commit"],
             ([*_describe_miss(row), *cite(each)] for each in sections for row in list_other_misses(each)),
@@ -277,6 +287,13 @@ def list_vault_wins(section: Section) -> list[tuple[str, str]]:
             if not any(won == workload and "CPU time" in figures for won, figures in wins):
                 wins.append((workload, "CPU time with periodic work"))
     return [(_label(workload), figures) for workload, figures in wins]
+
+
+def _describe_vault_wins(section: Section) -> Iterator[list[str]]:
+    """Yield the name and figures of each win, with its target if Holdfast also missed one."""
+    missed = {row["measure"]: row.get("target", "") for row in section.rows() if _is_missed(row)}
+    for name, figures in list_vault_wins(section):
+        yield [name, f"{figures} (target: {missed[name]}, **missed**)" if name in missed else figures]
 
 
 def _list_conditions(headline: Section) -> Iterator[str]:

@@ -74,6 +74,7 @@
 
 # Latency and throughput, which depend on the machine.
 - {name: a read within 50 ms, workload: get, figure: p95_ms, at_most: 50}
+- {suite: fleet, name: "p95 of a cached read, ms", workload: get, figure: p95_ms, at_most: 10}
 - {headline: true, name: "p95 of 200 writes a second, ms", workload: put-200, figure: p95_ms, at_most: 50}
 - {name: p95 of writes, workload: put, figure: p95_ms, beside: {vault: 1.0, vault-http: 1.0}}
 - {headline: true, name: reads per second on the leader alone, workload: get-crowd, figure: per_second, at_least: 10000}

@@ -170,7 +170,8 @@ def test_a_later_peak_does_not_hide_that_vault_needed_less_memory() -> None:
         ServerSummary("vault", None, anonymous_mib=900, first_anonymous_mib=400),
     ]
     run = replace(run_of(put_series("holdfast", 1.0), put_series("vault", 2.0)), servers=servers)
-    assert "with 100,000 secrets: MiB after the first workload, 400 against 450" in report.markdown(run, [])
+    loss = "after the first workload, with 100,000 secrets: Vault's 400 MiB against Holdfast's 450 MiB"
+    assert loss in report.markdown(run, [])
 
 
 def test_one_part_measures_every_headline_target_in_full() -> None:

@@ -137,9 +137,40 @@ def test_losses_in_a_table_reach_the_summary_and_the_readme(checkout: Path) -> N
     saved.write(checkout / saved.DIRECTORY, section, replace(invent_result(section.command), figures=table))
     publish("--pages-only")
     page = (checkout / pages.RESULTS).read_text()
-    assert "| a login | 5 ms against 6 ms | [Isolation]" in page
-    assert "| a login | less than Vault | 6 ms; Vault: 5 ms | [Isolation]" in page
+    assert "| a login | Vault's 5 ms against Holdfast's 6 ms (target: less than Vault, **missed**) |" in page
+    assert page.count("| a login |") == 1
     assert "such as latency, for: a login." in (checkout / pages.README).read_text()
+
+
+def test_missed_target_in_which_holdfast_beats_vault_is_listed_with_both_figures(checkout: Path) -> None:
+    table = {
+        "holdfast": [Row("a login", "half of Vault's", "4 ms", cost=4, cost_ratio_max=0.5)],
+        "vault": [Row("a login", "half of Vault's", "5 ms", cost=5, cost_ratio_max=0.5)],
+    }
+    section = BY_NAME["isolation"]
+    saved.write(checkout / saved.DIRECTORY, section, replace(invent_result(section.command), figures=table))
+    publish("--pages-only")
+    assert "| a login | half of Vault's | 4 ms; Vault: 5 ms | [Isolation]" in (checkout / pages.RESULTS).read_text()
+
+
+def test_readme_lists_a_row_of_cpu_time_with_the_other_losses_of_cpu_time(checkout: Path) -> None:
+    table = {
+        "holdfast": [Row("CPU time of a login", "", "6 ms", cost=6)],
+        "vault": [Row("CPU time of a login", "", "5 ms", cost=5)],
+    }
+    section = BY_NAME["isolation"]
+    saved.write(checkout / saved.DIRECTORY, section, replace(invent_result(section.command), figures=table))
+    publish("--pages-only")
+    assert "- Vault used less CPU time for: a login." in (checkout / pages.README).read_text()
+
+
+@pytest.mark.parametrize(("vault_p95_ms", "vault_failed", "vault_wins"), [(9, 0, True), (20, 0, False), (9, 1, False)])
+def test_p95_decides_between_servers_with_equal_failures(
+    vault_p95_ms: int, vault_failed: int, vault_wins: bool
+) -> None:
+    own = Row("logins", "", "10 of 10, p95 15 ms", cost=0)
+    vault = Row("logins", "", f"{10 - vault_failed} of 10, p95 {vault_p95_ms} ms", cost=vault_failed)
+    assert (results_page.VAULT_WINS in figures.markdown({"holdfast": [own], "vault": [vault]})) is vault_wins
 
 
 def test_target_beside_vault_is_not_met_without_vault() -> None:
