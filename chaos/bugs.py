@@ -73,7 +73,9 @@ BUGS: dict[str, KnownBug] = {
             ),
             Patch(
                 "core/pipeline/committer.py",
-                "await self.consensus.propose(batch, timeout_s=timeout_s, stable_at=stable_at)",
+                """await self.consensus.propose(
+                batch, timeout_s=timeout_s, stable_at=stable_at, may_wait=proposal.may_wait
+            )""",
                 "await self._hasty(batch, timeout_s)",
             ),
             Patch(
