@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.input import split_base64
 from holdfast.client.cli.input.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
 from holdfast.client.cli.input.text import decode_document, decoded, input_line
 from holdfast.client.cli.output.errors import (
@@ -227,6 +226,7 @@ class App(Target):
         parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format, files_override=overrides)
         if parsed.secret_keys:
             from holdfast.client.cli.doubtful import report_doubtful
+            from holdfast.client.cli.input import split_base64
 
             self.secret_keys.extend(parsed.secret_keys)
             problem = "the shell seems to have split a base64 value at a line break, so only its first line is used"

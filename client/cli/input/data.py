@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.client.cli.data_files import format_of, parse_file
-from holdfast.client.cli.input.split_base64 import ADVICE, find_later_lines
 from holdfast.client.cli.input.text import MARK, decode_document, decoded
 from holdfast.client.local_errors import LocalError
 
@@ -57,6 +56,8 @@ def parse_data(
 
     files_override: as in Vault's command, a file may share keys with other arguments, and replaces earlier values.
     """
+    from holdfast.client.cli.input.split_base64 import ADVICE, find_later_lines  # most commands parse no data
+
     fields: dict[str, Any] = {}
     exposed: list[str] = []
     marked: list[str] = []
