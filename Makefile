@@ -262,7 +262,7 @@ bench-isolation: dev ## outages, a noisy tenant, a rollout and overload, beside 
 bench-sites: dev ## five nodes in three distant sites, beside Vault; needs root (SITES=more options)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks sites $(SITES)
 
-bench-results: dev $(if $(SECTIONS),$(if $(filter requests,$(SECTIONS)),build/bench-plugin),build/bench-plugin) ## run every published benchmark on an idle machine, and write the pages: about 45 minutes (root; SECTIONS="main release" runs only those; TRIAL=1 only tries them)
+bench-results: dev $(if $(SECTIONS),$(if $(filter requests,$(SECTIONS)),build/bench-plugin),build/bench-plugin) ## run every published benchmark on an idle machine, and write the pages: about 50 minutes (root; SECTIONS="main release" runs only those; TRIAL=1 only tries them)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks publish $(if $(TRIAL),--trial) $(SECTIONS)
 
 bench-summary: dev ## generate the benchmark pages again from the saved results, without measuring
@@ -277,7 +277,7 @@ else
 		--json bench-reports/$(part).json $(FLEET) || status=1;) exit $$status
 endif
 
-bench-release: dev ## compare CPU time, memory and sequential writers with the last release: about 8 minutes (FLEET=more options)
+bench-release: dev ## compare CPU time, memory and sequential writers with the last release: about 13 minutes (FLEET=more options)
 	@$(BIN)/python -m holdfast.benchmarks fleet --part release --json bench-reports/release.json $(FLEET)
 
 ##@ Generated and stress tests, with their [variables]. SEEDS=17:17 repeats seed 17

@@ -96,13 +96,14 @@ _SIZING = Part(
     workers=2,
     seconds=3.0,
 )
+_RELEASE_ROUND_FACTORS = {"get-fleet": 2, "get-new-tls": 2, "put": 2} | {each.name: 8 for each in WRITER_WORKLOADS}
 _RELEASE = Part(
     f"A comparison with {RELEASE}",
-    dict.fromkeys(("get-fleet", "get-new-tls", "put", *(each.name for each in WRITER_WORKLOADS)), ("holdfast",)),
-    round_factors={each.name: 2 for each in WRITER_WORKLOADS},
+    dict.fromkeys(_RELEASE_ROUND_FACTORS, ("holdfast",)),
+    round_factors=_RELEASE_ROUND_FACTORS,
     size=_MAIN.size,  # a smaller fleet does not fill the caches
     servers=("holdfast", f"holdfast@{RELEASE}"),
-    seconds=2.0,
+    seconds=1.0,
 )
 _REGRESSION = Part(
     f"The fleet mix and writes beside {RELEASE}",

@@ -56,7 +56,7 @@ SECTIONS = (
     HEADLINE,
     _fleet(
         "release",
-        minutes=8,
+        minutes=13,
         method="Both releases get the same requests. A sequential writer waits for each response, as Terraform does.",
     ),
     _fleet(
