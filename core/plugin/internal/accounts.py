@@ -22,7 +22,7 @@ class Account:
     """The user or role that a login names, as it is stored now."""
 
     created: datetime | None
-    """None if there is none. A provider's user needs no record, and begins anew whenever their mapping is deleted."""
+    """None if there is none. A provider's user needs no record, and counts as new once their mapping is deleted."""
     alias: str = ""
     """The alias that its logins get, if that is one of its settings."""
 
