@@ -61,12 +61,19 @@ def _path_blocks(path: str, item: Json) -> Iterator[str]:
     previous = ""
     for verb in ("get", "post", "patch", "delete"):
         if operation := item.get(verb):
-            capabilities = ", ".join(map(literal, operation["x-holdfast-capabilities"]))
-            access = "No token is required." if operation.get("security") == [] else f"Capabilities: {capabilities}."
-            yield f"**{_method(verb, operation)}**: {prose(operation['summary'])} {access}"
+            yield f"**{_method(verb, operation)}**: {prose(operation['summary'])} {_describe_access(operation)}"
             parameters = table(["parameter", "type", "default", "description"], _parameter_rows(operation))
             yield "The parameters are the same as above." if parameters and parameters == previous else parameters
             previous = parameters
+
+
+def _describe_access(operation: Json) -> str:
+    if operation.get("security") == []:
+        return "No token is required."
+    if capabilities := operation["x-holdfast-capabilities"]:
+        return f"Capabilities: {', '.join(map(literal, capabilities))}."
+    # Every token may use the path, or its handler authorizes each step on other paths.
+    return "The token needs no capability on this path."
 
 
 def _method(verb: str, operation: Json) -> str:
