@@ -64,7 +64,7 @@ MUTANTS = (
     ),
     Mutant(
         "watch_believes_what_it_sees_on_waking",
-        "the first message after a sleep arms the watch anew as if it were fresh",
+        "the first message after a sleep rearms the watch as if it were fresh",
         Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "fresh and (not slept)", "fresh"),
         (_PROPERTIES + "verdict_matches_contact_history",),
     ),

@@ -70,7 +70,7 @@ MUTANTS = (
     ),
     Mutant(
         "snapshot_position_not_compared",
-        "the log begins anew at another place than the state stands",
+        "the log restarts at a position that differs from the state's",
         Edit(
             raft("snapshot_receiver"), "_verify", "machine.applied != current.restart.at", "machine.applied.index < 0"
         ),

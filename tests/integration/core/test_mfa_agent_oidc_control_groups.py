@@ -153,7 +153,7 @@ def test_agent_auto_auth_updates_file_and_child_process(running: Running, holdfa
         token = (tmp_path / "token").read_text()
         assert Holdfast(running, HOLDFAST_TOKEN=token)("kv get -field=password secret/app/db") == "pw-1"
         holdfast("kv put secret/app/db password=pw-2")
-        eventually(lambda: out.read_text() == "pw-1\npw-2\n", "the program was started anew")
+        eventually(lambda: out.read_text() == "pw-1\npw-2\n", "the program was restarted")
         eventually(lambda: password.read_text() == "pw-2", "the file follows")
         holdfast(f"token revoke {token}")  # the agent then logs in again
         holdfast("kv put secret/app/db password=pw-3")

@@ -64,7 +64,7 @@ def test_unit_commands_start_and_reload_node_with_sd_notify(service: configparse
         running = subprocess.run(["pidof", "-x", "holdfastd"], capture_output=True, text=True, check=False).stdout
         assert str(node.pid) in running.split(), "docs/operations/configure.md finds it so"
         subprocess.run(shlex.split(service["ExecReload"].replace("$MAINPID", str(node.pid))), check=True)
-        eventually(lambda: "certificates_reloaded" in node.log_file.read_text(), "the node reads its certificates anew")
+        eventually(lambda: "certificates_reloaded" in node.log_file.read_text(), "the node reloads its certificates")
         state, _, reloaded_us = systemd.recv(100).partition(b"\nMONOTONIC_USEC=")
         assert state == b"RELOADING=1"
         assert began_us <= int(reloaded_us) <= time.monotonic_ns() // 1000

@@ -39,7 +39,7 @@ HAPPENS: dict[str, tuple[str, str, dict[str, Any]]] = {
     "answers in the clear": ("update", "sys/mounts/secret/tune", {"audit_non_hmac_response_keys": ["metadata"]}),
     "stage in the clear": ("update", "sys/mounts/secret/tune", {"audit_non_hmac_request_keys": ["stage"]}),
     "disabled": ("delete", "sys/mounts/secret", {}),
-    "enabled anew": ("update", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}}),
+    "enabled again": ("update", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}}),
     "one network": (
         "update", "sys/network-rules/rule/one", {"path": "secret/*", "cidrs": ["10.0.0.0/24"], "mode": "enforced"},
     ),

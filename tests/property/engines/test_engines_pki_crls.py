@@ -55,8 +55,8 @@ async def play(sequence: list[tuple[str, Any]]) -> None:
                 await node.ask("update", "pki/tidy", wanted)
                 await work(node)
             case "renew":
-                anew = await node.ask("update", "pki/root/generate/existing", {"common_name": "Root", "ttl": "80000h"})
-                await node.ask("update", "pki/config/issuers", {"default": anew["issuer_id"]})
+                fresh = await node.ask("update", "pki/root/generate/existing", {"common_name": "Root", "ttl": "80000h"})
+                await node.ask("update", "pki/config/issuers", {"default": fresh["issuer_id"]})
         counts = {serial for serial, ends in revoked.items() if ends >= node.time}
         whole = await crl(node)
         serials = {one.serial_number for one in whole}

@@ -61,7 +61,7 @@ def test_online_seal_migration(running: Running, holdfast: Holdfast) -> None:
     holdfast.until_known("operator seal-provider remove old -yes", look=lambda: "old" not in providers(holdfast))
     for node in running.cluster.nodes:
         running.kill_and_start(node)
-        eventually(lambda node=node: not running.seal_status(node).sealed, f"{node.node_id} is unsealed anew")
+        eventually(lambda node=node: not running.seal_status(node).sealed, f"{node.node_id} is unsealed again")
         eventually(lambda node=node: serves(running, node), f"{node.node_id} serves again")
     assert assert_nothing_lost(running, writers) > 0
     assert not [failure for writer in writers for failure in writer.failures]

@@ -68,7 +68,7 @@ def test_a_learner_may_vote_when_it_has_been_healthy_for_the_stabilization_time(
     assert pilot.may_vote("d", 110.0, config)
     pilot.observe(111.0, config, views("abc", "d", now_s=111.0), 50)
     pilot.observe(112.0, config, views("abcd", now_s=112.0), 50)
-    assert not pilot.may_vote("d", 121.9, config), "a lapse begins it anew"
+    assert not pilot.may_vote("d", 121.9, config), "a lapse restarts it"
     assert pilot.may_vote("d", 122.0, config)
 
 

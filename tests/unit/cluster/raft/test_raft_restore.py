@@ -72,7 +72,7 @@ async def test_restore_replaces_state_everywhere_and_sets_seal_from_entry(replac
         assert found == {SEAL: seal, HIDDEN: b"hidden then", b"l1": b"token then", b"s1": b"then", b"s9": b"end"}
         assert told == [replace_keys] * 3
         leader = await cluster.leader()
-        assert leader.status().term > before.term, "whoever led begins anew"
+        assert leader.status().term > before.term, "the leader starts a new term"
         assert (before.restored_index, leader.status().restored_index) == (0, index)
         assert await leader.duplicate_of(b"id") is None, "a retry must be done again"
 

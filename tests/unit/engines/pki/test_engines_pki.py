@@ -266,8 +266,8 @@ async def test_reissued_or_reimported_issuer_keeps_revocations() -> None:
         told = ocsp.load_der_ocsp_response(answer.raw.body)
         assert told.certificate_status is ocsp.OCSPCertStatus.REVOKED
 
-    anew = await node.ask("update", "pki/root/generate/existing", {"common_name": "Root", "ttl": "87600h"})
-    await node.ask("update", "pki/config/issuers", {"default": anew["issuer_id"]})
+    fresh = await node.ask("update", "pki/root/generate/existing", {"common_name": "Root", "ttl": "87600h"})
+    await node.ask("update", "pki/config/issuers", {"default": fresh["issuer_id"]})
     await check()
     for issuer in (await node.ask("list", "pki/issuers"))["keys"]:
         await node.ask("delete", f"pki/issuer/{issuer}")
