@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from holdfast.core.mounts.path_help import capabilities
+from holdfast.core.mounts.path_help import capabilities, needs_token
 from holdfast.core.plugin.fields import Field, Text, form_schema, schema_of
-from holdfast.core.plugin.internal.contract import Guard, OperationSpec, PathSpec
+from holdfast.core.plugin.internal.contract import OperationSpec, PathSpec
 from holdfast.core.plugin.internal.labels import path_label
 from holdfast.core.plugin.presentation import Capture, EnginePresentation
 from holdfast.core.request import Operation
@@ -178,8 +178,7 @@ def _operation(
         "x-holdfast-writes": operation.writes or declared.writes or bool((other or {}).get("x-holdfast-writes")),
         **_presentation(spec, operation, declared),
     }
-    unguarded = declared.action is not None and declared.action.guard is not Guard.TOKEN
-    if unguarded or getattr(spec, "unauthenticated", False):
+    if not needs_token(spec, operation):
         result["security"] = []
     if operation.writes and operation is not Operation.DELETE:
         result["x-holdfast-partial-update"] = operation is Operation.PATCH or _is_partial_update(declared)

@@ -37,17 +37,22 @@ def describe_path(spec: PathSpec) -> dict[str, Any]:
     }
 
 
+def needs_token(spec: PathSpec, operation: Operation) -> bool:
+    declared = spec.operations.get(operation)
+    if declared is not None and declared.action is not None and declared.action.guard is not Guard.TOKEN:
+        return False
+    return not getattr(spec, "unauthenticated", False)
+
+
 def capabilities(spec: PathSpec, operation: Operation) -> list[str]:
     """Return the capabilities that an operation requires; empty if the path is not subject to policies."""
+    if not needs_token(spec, operation) or getattr(spec, "every_token", False):
+        return []
     declared = spec.operations.get(operation)
-    if declared is not None and declared.action is not None:
-        if declared.action.guard is not Guard.TOKEN:
-            return []
-        operation, _ = declared.action.allowed_as or (operation, "")
     if declared is not None and declared.delegates:
         return []
-    if getattr(spec, "unauthenticated", False) or getattr(spec, "every_token", False):
-        return []
+    if declared is not None and declared.action is not None:
+        operation, _ = declared.action.allowed_as or (operation, "")
     if operation in (Operation.CREATE, Operation.UPDATE) and spec.exists is not None:
         needed = ["create or update"]
     elif operation is Operation.CREATE:
@@ -80,7 +85,9 @@ def mount_text(mount: str, engine: Engine, paths: Sequence[PathSpec]) -> str:
 
 
 def _operation_text(spec: PathSpec, operation: Operation, declared: OperationSpec) -> str:
-    needs = ", ".join(capabilities(spec, operation)) or "no token"
+    needs = ", ".join(capabilities(spec, operation))
+    if not needs:
+        needs = "a token, but no capability on this path" if needs_token(spec, operation) else "no token"
     text = f"## {operation.value.upper()}  (needs {needs})\n\n{_wrap(declared.help, ' ' * 4)}"
     for name, field in declared.fields.items():
         text += f"\n\n    {name} ({_field_summary(field)})\n{_wrap(_field_help(field), ' ' * 8)}"

@@ -104,6 +104,16 @@ async def test_help_describes_mount_and_path() -> None:
     assert "(boolean, default: true)" in token, "as it is typed"
 
 
+async def test_help_says_no_token_only_where_none_is_needed() -> None:
+    node, _ = await node_with()
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    login = await node.ask("read", "sys/internal/help/auth/userpass/login/alice")
+    assert "(needs no token)" in login["help"]
+    for path in ("sys/internal/ui/mounts", "sys/internal/specs/openapi"):
+        text = (await node.ask("read", f"sys/internal/help/{path}"))["help"]
+        assert "(needs a token, but no capability on this path)" in text, path
+
+
 async def test_openapi_covers_single_mount_and_truncates_many_with_warning() -> None:
     node, _ = await node_with()
     one = await node.ask("read", "sys/internal/specs/openapi", {"mount": "team/web/"})
