@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.manual.logins import TEAM, as_root, log_in_with
+from support.manual.logins import TEAM, as_root, log_in_reader, log_in_with
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, reset_cluster
 from support.servers.vault_server import VaultServer, vault_server
@@ -458,7 +458,7 @@ def test_killed_copy_resumes(running: Running, moving: Holdfast, vault: VaultSer
         "HOME": str(tmp_path),
         "HOLDFAST_ADDR": running.cluster.nodes[0].api_address,
         "HOLDFAST_CACERT": str(running.cluster.ca_file),
-        "HOLDFAST_TOKEN": running.token,
+        "HOLDFAST_TOKEN": log_in_reader(running, "reference/migration-api"),
     }
     command = [sys.executable, "-m", "holdfast.client.cli.main", "migrate", "vault", "-path=secret/many"]
     with running.client() as client:
