@@ -232,13 +232,12 @@ async def _find_one(ctx: HandlerContext, txn: Transaction) -> Entity:
             f"the person is in a child namespace, so nothing was changed: send the request there. {MOUNT}search"
             " names it"
         )
-    entity = await Directory(txn.view(identity_prefix(ctx.scope))).moved(matches[0].entity.id) if matches else None
-    if entity is None:
+    if not matches:
         raise NotFound(
             "no entity has this name, email address, alias or ID: check the spelling. Someone who never logged in has"
             " no entity and no token, so delete only their account"
         )
-    return entity
+    return await people.confirm(txn, matches[0], ctx.data["person"])
 
 
 async def _authorize(

@@ -19,6 +19,7 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.removal.scanning import Scanner
 from holdfast.proto.errors import Inconsistent, InvalidArgument
+from holdfast.storage.inconsistency import TornRead
 from holdfast.storage.transaction import Transaction
 
 _METADATA_KEYS = ("email", "mail", "upn", "preferred_username", "username", "name")
@@ -58,6 +59,14 @@ async def find_people(txn: Transaction, top: Scope, person: str) -> list[Match]:
     if scanner.unreadable:
         raise Inconsistent("an entity cannot be read, and may have this name too: give the person's entity ID")
     return sorted(matches, key=lambda match: (match.scope.path, match.entity.created))
+
+
+async def confirm(txn: Transaction, match: Match, person: str) -> Entity:
+    """Read the entity of an unchecked search as a precondition. Raises TornRead if it may have lost that name since."""
+    entity = await Directory(txn.view(identity_prefix(match.scope))).moved(match.entity.id)
+    if entity is None or not (entity == match.entity or _match(entity, person.strip().casefold())):
+        raise TornRead
+    return entity
 
 
 async def find_similar(txn: Transaction, top: Scope, entity: Entity) -> list[Match]:

@@ -1,8 +1,11 @@
 """Whom `sys/person-removal` finds, and who may use it."""
 
+from typing import Any
+
 import pytest
 from support.node.removals import REMOVAL, Company
 
+from holdfast.core.removal import people
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 ROUTES = ("search", "preview", "start")
@@ -55,6 +58,37 @@ async def test_several_matches_are_listed_and_nothing_changes() -> None:
     for login in logins:
         assert login["entity_id"] in rejected.value.message
         assert await company.accepts(login["client_token"])
+
+
+@pytest.mark.parametrize("route", ["preview", "start"])
+async def test_name_that_moves_after_the_search_finds_its_new_entity(
+    route: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    company = await Company.create()
+    old = (await company.hire("ann"))["entity_id"]
+    new = (await company.node.ask("update", "identity/entity", {"name": "other"}))["id"]
+    (alias,) = (await company.node.ask("read", f"identity/entity/id/{old}"))["aliases"]
+
+    async def search_then_move(*arguments: Any) -> list[people.Match]:
+        monkeypatch.undo()
+        matches = await people.find_people(*arguments)
+        await company.node.ask("update", f"identity/entity-alias/id/{alias['id']}", {"canonical_id": new})
+        return matches
+
+    monkeypatch.setattr(people, "find_people", search_then_move)
+    assert (await company.send(route, "ann"))["person"]["id"] == new
+    assert not (await company.node.ask("read", f"identity/entity/id/{old}"))["disabled"]
+
+
+async def test_large_entity_is_removed_and_keeps_its_separately_stored_groups() -> None:
+    company = await Company.create()
+    ann = (await company.hire("ann"))["entity_id"]
+    path = f"identity/entity/id/{ann}"
+    await company.node.ask("update", path, {"metadata": {f"note{number}": "x" * 500 for number in range(3)}})
+    group = await company.node.ask("update", "identity/group", {"name": "shop", "member_entity_ids": [ann]})
+    await company.send("start", "ann")
+    entity = await company.node.ask("read", path)
+    assert (entity["disabled"], entity["group_ids"]) == (True, [group["id"]])
 
 
 async def test_preview_lists_enabled_entities_with_a_similar_name_and_none_is_removed() -> None:
