@@ -159,7 +159,8 @@ class FullCopy:
             self._latest = position
 
     async def _ask(self, name: str, question: wire.Compare | wire.Read, form: type[wire.M]) -> wire.M:
-        return await self._primary.ask(name, replace(question, shared_epoch=self._shared_epoch), form)
+        question = replace(question, shared_epoch=self._shared_epoch, mode=self._following.mode)
+        return await self._primary.ask(name, question, form)
 
     async def _compare(self, after: bytes, *, retained_after: bytes | None) -> wire.Compared:
         request = wire.Compare(self._name, self._epoch, after, self._from, retained_after=retained_after)

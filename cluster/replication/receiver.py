@@ -152,7 +152,7 @@ class Receiver:
             if bookmark is None or self._must_copy(bookmark, replication_state):
                 await self._copy(primary, replication_state, bookmark)
             else:
-                await self._follow(primary, bookmark, replication_state.secondary_id)
+                await self._follow(primary, bookmark, replication_state)
         except forks.Forked:
             await self._stop_at_fork(replication_state)
             return IDLE_S
@@ -328,12 +328,12 @@ class Receiver:
 
     # The feed
 
-    async def _follow(self, primary: RemotePrimary, bookmark: Bookmark, name: str) -> None:
+    async def _follow(self, primary: RemotePrimary, bookmark: Bookmark, following: ReplicationState) -> None:
         """Commit the primary's stream of changes, prefetching the next part during each commit."""
         requested_s = self._runtime.monotonic()
         written_s = requested_s
         self._segment = timelines.open_id(timelines.read(self._raft.state, timelines.RECEIVED_KEY))
-        prefetch = asyncio.ensure_future(self._pull(primary, bookmark, name))
+        prefetch = asyncio.ensure_future(self._pull(primary, bookmark, following))
         try:
             while True:
                 pulled = await prefetch
@@ -388,7 +388,7 @@ class Receiver:
                 next_requested_s = now_s
                 if pulled.leads and len(primary.nodes) > 1:
                     primary.turn()  # move the load off the primary's leader
-                prefetch = asyncio.ensure_future(self._pull(primary, moved, name))
+                prefetch = asyncio.ensure_future(self._pull(primary, moved, following))
                 if must_commit:
                     await self.commit(pulled.changes, pulled.at, moved, timeline, top)
                     written_s = now_s
@@ -424,9 +424,10 @@ class Receiver:
         while self._reached < revision:
             await self._advance.wait()
 
-    async def _pull(self, primary: RemotePrimary, bookmark: Bookmark, name: str) -> wire.Pulled:
+    async def _pull(self, primary: RemotePrimary, bookmark: Bookmark, following: ReplicationState) -> wire.Pulled:
         request = wire.Pull(
-            secondary=name,
+            secondary=following.secondary_id,
+            mode=following.mode,
             epoch=bookmark.epoch,
             index=bookmark.index,
             digest=bookmark.digest,

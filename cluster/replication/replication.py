@@ -367,6 +367,8 @@ class Replication:
                     await self.transitions.apply_secondary_report(
                         secondary.id, heard.report.site, heard.report.downstream
                     )
+                    if any(entry.id == replication_state.epoch.id for entry in heard.report.epochs):
+                        await self.transitions.drop_duplicates(secondary.id)
             if (
                 replication_state.awaiting_secondary
                 and self.fence.alone_s() < replication_state.stop_writes_after_s / 2

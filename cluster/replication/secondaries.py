@@ -187,6 +187,25 @@ class Secondaries(ReplicationStateWriter):
         """Set how long this primary accepts writes without contact with its secondaries; 0 disables the limit."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
+    async def drop_duplicates(self, name: str) -> None:
+        """Remove the unacknowledged entries that a promotion inherited for the cluster that replicates as `name`."""
+        replication_state = self._primary()
+        cluster_ids = [entry.site.cluster_id for entry in replication_state.secondaries if entry.id == name]
+        duplicates = {
+            entry.id: entry
+            for entry in replication_state.secondaries
+            if entry.id != name and entry.id in replication_state.announce_to and entry.site.cluster_id in cluster_ids
+        }
+        if duplicates:
+            await self._store(
+                replace(
+                    replication_state,
+                    secondaries=tuple(entry for entry in replication_state.secondaries if entry.id not in duplicates),
+                    invitations=(*replication_state.invitations, *reserve_filters(duplicates.values())),
+                    announce_to=tuple(other for other in replication_state.announce_to if other not in duplicates),
+                )
+            )
+
     async def apply_secondary_report(self, name: str, site: Site, downstream: tuple[Site, ...]) -> None:
         """Store the node addresses and the DR secondaries that the secondary `name` has reported.
 

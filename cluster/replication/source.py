@@ -321,6 +321,12 @@ class Source:
         """
         replication_state, secondary = self.require_secondary(request.secondary, caller)
         check_secondary_level(request.supported_level, self._raft.state.feature_level)
+        if request.mode is not None and request.mode is not secondary.mode:
+            # A DR secondary would delete its tokens and leases, and a performance secondary would receive this one's.
+            raise FailedPrecondition(
+                f"the primary lists this {request.mode.value} secondary as a {secondary.mode.value} secondary: run"
+                " `revoke-secondary` and `secondary-token` at the primary, and `update-primary` at the secondary"
+            )
         if replication_state.epoch.id != request.epoch:
             raise FailedPrecondition(
                 "this secondary belongs to a different epoch, because a cluster has been promoted since it last"

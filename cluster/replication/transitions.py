@@ -362,12 +362,15 @@ class Transitions(Secondaries):
             newest = await unsent.newest_revision(self._raft.state, FIRST_KEYS[Mode.PERFORMANCE])
             promotion = replace(promotion, shared_after=newest)
         replication_state, part = self._promoting()  # a report may have been stored meanwhile
-        former = () if part.primary is None else (_old_primary_as_secondary(part.primary, now_ms, mode),)
+        former = [] if part.primary is None else [_old_primary_as_secondary(part.primary, now_ms, mode)]
         since_ms = held.requests_since_ms
         siblings = self._inherited_siblings(part)
         # A demoted primary that then enabled dr/primary has its earlier secondaries in `part`.
         listed = {entry.site.cluster_id for entry in replication_state.secondaries}
         kept = [entry for entry in part.secondaries if entry.site.cluster_id not in listed]
+        # The old primary may have become this cluster's DR secondary under the same ID, and then stays one.
+        own_ids = {entry.id for entry in replication_state.secondaries}
+        former = [entry for entry in former if entry.id not in own_ids]
         secondaries = {entry.id: entry for entry in (*siblings, *kept, *replication_state.secondaries, *former)}
         informed = {entry.id for entry in replication_state.secondaries if secondaries[entry.id] is entry}
         informed.difference_update(replication_state.announce_to)
@@ -489,7 +492,8 @@ class Transitions(Secondaries):
         """Stop accepting writes because another cluster was promoted in place of this one.
 
         This cluster saves its unreplicated changes, and then becomes that cluster's secondary. Raise FailedPrecondition
-        if the two were promoted independently.
+        if the two were promoted independently, and Unavailable if it is already that cluster's secondary of the other
+        mode.
 
         siblings: that cluster's other secondaries.
         """
@@ -497,6 +501,9 @@ class Transitions(Secondaries):
         if replication_state is None:
             raise FailedPrecondition("replication is not enabled on this cluster")
         part = replication_state.part(mode) or replication_state
+        follows_sender = part.primary is not None and part.primary.cluster_id == site.cluster_id
+        if follows_sender and part.mode is not mode:  # the sender drops its outdated entry after the next report
+            raise Unavailable(f"this cluster is already a {part.mode.value} secondary of the promoted cluster")
         relation = epochs.compare(part.epochs, theirs)
         if relation is EpochRelation.SAME and part.role is Role.SECONDARY:
             return

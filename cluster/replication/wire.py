@@ -61,6 +61,8 @@ class SecondaryRequest(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     supported_level: int = FeatureLevel.V0_2.value
+    mode: Mode | None = None
+    """The kind of secondary that asks for data; None in a Propose, and up to release 0.8.0."""
 
 
 class Pull(SecondaryRequest, frozen=True):

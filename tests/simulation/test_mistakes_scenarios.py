@@ -1,8 +1,10 @@
 """Sequences of commands that random seeds have found faults with, on the simulation's nodes. Virtual time."""
 
 import asyncio
+from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 from support.virtual.replication_sim.checks import find_lag
 from support.virtual.replication_sim.cluster import Cluster
 from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster, start_cluster
@@ -14,6 +16,7 @@ from support.virtual.replication_sim.mistakes.world import MistakesWorld
 from support.virtual.replication_sim.operators import FENCE_S
 from support.virtual.replication_sim.world import api_path
 
+from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.rotation import key_term
 
@@ -376,5 +379,84 @@ def test_dr_secondary_that_its_primary_left_behind_supersedes_the_top_primary_un
         world.network.cut.clear()
         await asyncio.sleep(10)
         assert london.is_primary == bool(revoked)
+
+    run(scenario)
+
+
+async def make_old_primary_the_dr_secondary_of_its_performance_secondary(world: MistakesWorld) -> None:
+    london, paris, _ = world.clusters
+    await replicate(world, paris, london, Mode.PERFORMANCE)
+    await world.execute(on_primary(london, Mode.DR, "demote"))
+    await world.execute(on_primary(paris, Mode.DR, "enable"))
+    token = await world.invite(paris, Mode.DR, "london")
+    await world.execute(commands.update_primary(london, token, confirm=True))
+    await asyncio.sleep(2.5)
+    assert not find_lag(london)
+
+
+def read_local_records(cluster: Cluster) -> dict[bytes, bytes]:
+    """Return the tokens, leases and other records that only a DR secondary receives."""
+    return dict(cluster.state.stored_between(FIRST_KEYS[Mode.DR], FIRST_KEYS[Mode.PERFORMANCE]))
+
+
+@pytest.mark.parametrize("learns_by", ["report", "announcement"])
+@pytest.mark.parametrize("has_former_primary_id", [False, True])
+def test_old_primary_stays_the_dr_secondary_of_a_promoted_performance_secondary(
+    has_former_primary_id: bool, learns_by: str
+) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await make_old_primary_the_dr_secondary_of_its_performance_secondary(world)
+        if has_former_primary_id:
+            for successor, replaced in ((london, paris), (paris, london)):
+                await world.execute(on_secondary(successor, "promote", force=True, drill=False))
+                await asyncio.sleep(5)
+                assert replaced.upstream is successor
+        delayed = london.running_node().consensus.replication.transitions, "apply_primary_report"
+        if learns_by == "report":
+            delayed = paris.running_node().consensus.replication, "_send_announcement"
+        with mock.patch.object(*delayed, mock.AsyncMock(return_value=False)):
+            await promote(world, paris)
+            await asyncio.sleep(3)
+        await asyncio.sleep(5)
+        assert commands.mode_of(london) is Mode.DR
+        assert not find_lag(london)
+        assert read_local_records(london) == read_local_records(paris)
+
+    run(scenario)
+
+
+def test_promoted_performance_secondary_lists_its_old_primary_once() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        paris = world.paris
+        await make_old_primary_the_dr_secondary_of_its_performance_secondary(world)
+        await promote(world, paris)
+        await world.execute(on_primary(paris, Mode.DR, "config", stop_writes_after=FENCE_S))
+        await asyncio.sleep(2 * FENCE_S)
+        await world.write(paris, "secret/not-fenced")
+        assert [(entry.id, entry.mode) for entry in paris.replication_state.secondaries] == [("london", Mode.DR)]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("listed_as", "mode"), [(Mode.DR, Mode.PERFORMANCE), (Mode.PERFORMANCE, Mode.DR)])
+def test_secondary_that_its_primary_lists_with_the_other_mode_receives_nothing(listed_as: Mode, mode: Mode) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await replicate(world, paris, london, mode)
+        before = read_local_records(paris)
+        state = london.replication_state
+        listed = replace(state, secondaries=tuple(replace(entry, mode=listed_as) for entry in state.secondaries))
+        await london.run(london.running_node().consensus.replication.transitions._store(listed))
+        await world.execute(Command(london, "auth/token/create"))
+        await asyncio.sleep(2.5)
+        await world.save_snapshot(london)
+        await world.execute(commands.restore(london, world.snapshots[0], force=False))  # a copy follows
+        await asyncio.sleep(5)
+        assert read_local_records(paris) == before
+        assert "revoke-secondary" in paris.running_node().consensus.replication.receiver.progress.trouble
+
+        await world.execute(on_primary(london, listed_as, "revoke-secondary", id=paris.following.secondary_id))
+        await replicate(world, paris, london, mode)
 
     run(scenario)

@@ -33,10 +33,12 @@ sys.stdout.buffer.write(msgspec.msgpack.encode([reencode(*sample) for sample in 
 
 IGNORED_FIELDS = {
     "Bookmark": {"copied_at", "forked", "traced"},
+    "Compare": {"mode"},
     "Compared": {"segment", "timeline", "top"},
     "Promotion": {"shared_after"},
-    "Pull": {"segment", "top_segment"},
+    "Pull": {"mode", "segment", "top_segment"},
     "Pulled": {"segment", "timeline", "top"},
+    "Read": {"mode"},
     "Report": {"audited", "unreachable"},
     "Reported": {"audited", "fenced"},
     "Secondary": {"former_downstream"},
