@@ -10,7 +10,7 @@ from support.virtual.replication_sim.cluster import Cluster
 from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster, start_cluster
 from support.virtual.replication_sim.mistakes import commands
 from support.virtual.replication_sim.mistakes.commands import UNSENT, on_primary, on_secondary
-from support.virtual.replication_sim.mistakes.console import Command, Snapshot
+from support.virtual.replication_sim.mistakes.console import Command, Effect, Snapshot
 from support.virtual.replication_sim.mistakes.scenarios import build_chain, follow, promote, replicate, run
 from support.virtual.replication_sim.mistakes.world import MistakesWorld
 from support.virtual.replication_sim.operators import FENCE_S
@@ -458,5 +458,49 @@ def test_secondary_that_its_primary_lists_with_the_other_mode_receives_nothing(l
 
         await world.execute(on_primary(london, listed_as, "revoke-secondary", id=paris.following.secondary_id))
         await replicate(world, paris, london, mode)
+
+    run(scenario)
+
+
+async def discard_before_the_copy(world: MistakesWorld) -> None:
+    """Let london retain a write that paris lacks, and discard it while london's data still has it."""
+    london, paris, _ = world.clusters
+    await replicate(world, paris, london)
+    isolate_cluster(world, london)
+    await world.write(london, "secret/discarded")
+    await world.execute(on_primary(london, Mode.DR, "demote"))
+    await promote(world, paris)
+
+    def crash_when_copying_begins(call: str) -> None:
+        if call == "replication.compare" and paris.node is not None:
+            crash_cluster(world, paris)
+
+    with mock.patch.object(world.network, "on_message", crash_when_copying_begins):
+        world.network.cut.clear()
+        assert await world.wait_until(lambda: paris.node is None, 15)
+    holdings = world.inventory.scan(london)
+    assert holdings.data & holdings.unsent
+    await world.execute(Command(london, UNSENT, operation="delete", effect=Effect.DISCARD_UNSENT))
+    world.check_writes()
+
+
+def test_write_that_is_discarded_before_the_copy_is_not_expected_after_it() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        await discard_before_the_copy(world)
+        await start_cluster(world, world.paris)
+        assert await world.wait_until(lambda: not find_lag(world.london), 15)
+        world.check_writes()
+        assert list(world.ledger.paths.values()) == ["secret/first"]
+
+    run(scenario)
+
+
+def test_write_that_is_discarded_before_the_copy_is_still_expected_after_a_promotion() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        await discard_before_the_copy(world)
+        await promote(world, world.london)
+        world.check_writes()
+        assert "secret/discarded" in world.ledger.paths.values()
+        assert not world.ledger.replaced & world.ledger.paths.keys()
 
     run(scenario)

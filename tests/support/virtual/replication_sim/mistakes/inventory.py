@@ -36,6 +36,8 @@ class Holdings:
     data: frozenset[str] = frozenset()
     unsent: frozenset[str] = frozenset()
     safety_copies: Mapping[str, Holdings] = field(default_factory=dict)
+    awaits_copy: bool = False
+    """Whether `data` is still that of an earlier history, which a copy from the primary will replace."""
 
     @property
     def active(self) -> frozenset[str]:
@@ -68,6 +70,7 @@ class Inventory:
                 data=self._find_writes(_read_consistent_data(cluster)),
                 unsent=self._find_unsent_writes(unsent.kept(cluster.state)),
                 safety_copies=self._scan_safety_copies(cluster),
+                awaits_copy=_awaits_copy(cluster),
             )
         return self._holdings[cluster]
 
@@ -122,6 +125,11 @@ class Inventory:
 
 def safety_copy_folder(cluster: Cluster) -> Path:
     return cluster.folder / safety_copies.FOLDER
+
+
+def _awaits_copy(cluster: Cluster) -> bool:
+    replication = cluster.running_node().consensus.replication
+    return not (replication.has_primary_data and replication.state_tracker.whole)
 
 
 def _read_consistent_data(cluster: Cluster) -> Iterable[tuple[bytes, bytes]]:

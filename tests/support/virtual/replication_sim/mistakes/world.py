@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -45,12 +46,22 @@ class MistakesWorld(BaseWorld):
         self.acquainted: set[tuple[Cluster, Cluster]] = set()
         """The pairs in which the first cluster has ever listed the second in its replication state."""
         self._cluster_ids: dict[Cluster, str] = {}
+        self._discarded: dict[Cluster, frozenset[str]] = {}
+        """The unsent writes that a cluster discarded while its data still had them, until its copy ends."""
 
     def check_writes(self) -> None:
         self.raise_violations()
         self._note_identities()
         self._note_relations()
-        self.ledger.check(self.inventory.scan_all().values())
+        holdings = self.inventory.scan_all()
+        self._complete_discards(holdings)
+        self.ledger.check(holdings.values())
+
+    def _complete_discards(self, holdings: Mapping[Cluster, Holdings]) -> None:
+        """A discard before the copy takes effect with the copy. After a promotion instead, the writes must remain."""
+        for cluster in [cluster for cluster in self._discarded if not holdings[cluster].awaits_copy]:
+            discarded = self._discarded.pop(cluster)
+            self.ledger.excuse(Holdings(unsent=discarded), holdings.values())
 
     def _note_identities(self) -> None:
         """A cluster that has taken another's ID has forgotten its own relations, and is mistaken for that one."""
@@ -102,6 +113,8 @@ class MistakesWorld(BaseWorld):
         elif command.effect is Effect.DISCARD_UNSENT:
             remaining = self.inventory.scan_all() | {cluster: replace(before, unsent=frozenset())}
             self.ledger.excuse(Holdings(unsent=before.unsent), remaining.values())
+            if before.awaits_copy:
+                self._discarded[cluster] = self._discarded.get(cluster, frozenset()) | (before.unsent & before.data)
         elif command.effect is Effect.DELETE_SAFETY_COPY:
             kept = dict(before.safety_copies)
             name = command.path.rpartition("/")[2]
