@@ -1,0 +1,17 @@
+"""The correction of a DR secondary that its primary lists as a performance secondary."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        feature="Restores and replication",
+        area="an old primary as a DR secondary",
+        change="An old primary that is the DR secondary of its performance secondary stays one when that cluster is"
+        " promoted. A secondary that its primary lists with the other mode receives no data, and its status says why",
+        action="After such a promotion on an earlier release, check that cluster's mode",
+        reason="security",
+        advisories=("HF-215",),
+        wider_access="",
+        check="your failover procedure",
+    ),
+)
