@@ -136,6 +136,10 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     public_key: bytes = b""
     region: str = ""
 
+    def is_same_cluster(self, other: Site) -> bool:
+        """Return whether both have one ID and a common node. A cluster restored from another's snapshot has its ID."""
+        return self.cluster_id == other.cluster_id and not self.nodes.items().isdisjoint(other.nodes.items())
+
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
     """A secondary's paths filter, as rules about storage key prefixes.
@@ -177,6 +181,7 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     demote_only: it is a former primary that remains another cluster's DR secondary. It is listed until it is known to
         have stepped down.
     former_downstream: the DR secondaries that it had when it was activated again. They may only announce a promotion.
+    former_id: its `former_primary_id`, if it is a former primary that replicates under another ID.
     """
 
     id: str
@@ -187,6 +192,12 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     downstream: tuple[Site, ...] = msgspec.field(default=(), name="heirs")
     demote_only: bool = False
     former_downstream: tuple[Site, ...] = ()
+    former_id: str = ""
+
+    @property
+    def is_former_primary(self) -> bool:
+        """Whether a promotion replaced this cluster, so that its old disks or snapshots would make it a primary."""
+        return former_primary_id(self.site) in (self.id, self.former_id)
 
 
 def former_primary_id(site: Site) -> str:

@@ -36,7 +36,6 @@ from holdfast.cluster.replication.records import (
     Role,
     Secondary,
     Site,
-    former_primary_id,
 )
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
@@ -367,8 +366,10 @@ class Replication:
                     await self.transitions.apply_secondary_report(
                         secondary.id, heard.report.site, heard.report.downstream
                     )
-                    if any(entry.id == replication_state.epoch.id for entry in heard.report.epochs):
-                        await self.transitions.drop_duplicates(secondary.id)
+                    knows_epoch = any(entry.id == replication_state.epoch.id for entry in heard.report.epochs)
+                    is_recent = self._runtime.monotonic() - heard.at_s < REMINDED_EVERY_S
+                    if knows_epoch and is_recent:
+                        await self.transitions.drop_duplicates(secondary.id, self.source.heard.keys())
             if (
                 replication_state.awaiting_secondary
                 and self.fence.alone_s() < replication_state.stop_writes_after_s / 2
@@ -404,8 +405,7 @@ class Replication:
             silent = (
                 entry
                 for entry in replication_state.secondaries
-                if entry.id == former_primary_id(entry.site)
-                and entry.id not in (*reporting, *replication_state.announce_to)
+                if entry.is_former_primary and entry.id not in (*reporting, *replication_state.announce_to)
             )
             await asyncio.gather(*(self._send_announcement(replication_state, entry) for entry in silent))
             await self.reachability.send_addresses(replication_state)

@@ -22,6 +22,7 @@ from holdfast.cluster.replication.records import (
     Role,
     Secondary,
     Site,
+    former_primary_id,
     reserve_filters,
 )
 from holdfast.cluster.replication.state_writer import ReplicationStateWriter, reevaluated
@@ -187,24 +188,41 @@ class Secondaries(ReplicationStateWriter):
         """Set how long this primary accepts writes without contact with its secondaries; 0 disables the limit."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
-    async def drop_duplicates(self, name: str) -> None:
-        """Remove the unacknowledged entries that a promotion inherited for the cluster that replicates as `name`."""
+    async def drop_duplicates(self, name: str, reported: Collection[str]) -> None:
+        """Remove the other entries that a promotion inherited for the cluster that replicates as `name`.
+
+        They are unacknowledged, except that a DR secondary on release 0.8.0 acknowledged one of the other mode.
+
+        reported: the IDs under which this node has received a report.
+        """
         replication_state = self._primary()
-        cluster_ids = [entry.site.cluster_id for entry in replication_state.secondaries if entry.id == name]
+        secondary = next((entry for entry in replication_state.secondaries if entry.id == name), None)
+        if secondary is None:
+            return
+        is_dr = secondary.mode is Mode.DR
+
+        def is_unused(entry: Secondary) -> bool:
+            has_wrong_mode = is_dr and entry.mode is Mode.PERFORMANCE
+            return entry.id in replication_state.announce_to or (has_wrong_mode and entry.id not in reported)
+
         duplicates = {
             entry.id: entry
             for entry in replication_state.secondaries
-            if entry.id != name and entry.id in replication_state.announce_to and entry.site.cluster_id in cluster_ids
+            if entry.id != name and entry.site.is_same_cluster(secondary.site) and is_unused(entry)
         }
-        if duplicates:
-            await self._store(
-                replace(
-                    replication_state,
-                    secondaries=tuple(entry for entry in replication_state.secondaries if entry.id not in duplicates),
-                    invitations=(*replication_state.invitations, *reserve_filters(duplicates.values())),
-                    announce_to=tuple(other for other in replication_state.announce_to if other not in duplicates),
-                )
+        if not duplicates:
+            return
+        if any(entry.is_former_primary for entry in duplicates.values()):
+            secondary = replace(secondary, former_id=former_primary_id(secondary.site))
+        remaining = (entry for entry in replication_state.secondaries if entry.id not in duplicates)
+        await self._store(
+            replace(
+                replication_state,
+                secondaries=tuple(secondary if entry.id == name else entry for entry in remaining),
+                invitations=(*replication_state.invitations, *reserve_filters(duplicates.values())),
+                announce_to=tuple(other for other in replication_state.announce_to if other not in duplicates),
             )
+        )
 
     async def apply_secondary_report(self, name: str, site: Site, downstream: tuple[Site, ...]) -> None:
         """Store the node addresses and the DR secondaries that the secondary `name` has reported.

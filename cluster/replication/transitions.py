@@ -417,9 +417,7 @@ class Transitions(Secondaries):
         siblings = [entry for entry in part.siblings if part.mode is Mode.DR or entry.mode is part.mode]
         if not compatibility.knows_demote_only(self._raft.state.feature_level):
             return siblings
-        former = (
-            entry for entry in part.siblings if entry not in siblings and entry.id == former_primary_id(entry.site)
-        )
+        former = (entry for entry in part.siblings if entry not in siblings and entry.is_former_primary)
         return [*siblings, *(replace(entry, mode=part.mode, demote_only=True) for entry in former)]
 
     def _promoting(self) -> tuple[ReplicationState, ReplicationState]:

@@ -69,7 +69,7 @@ REVERTED_FIXES: dict[str, tuple[Edit, ...]] = {
         Edit(
             "cluster/replication/replication.py",
             "Replication._remind",
-            "entry.id == former_primary_id(entry.site)",
+            "entry.is_former_primary",
             "False",
         ),
     ),

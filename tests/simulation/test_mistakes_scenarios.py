@@ -383,15 +383,20 @@ def test_dr_secondary_that_its_primary_left_behind_supersedes_the_top_primary_un
     run(scenario)
 
 
+async def make_dr_secondary(world: MistakesWorld, primary: Cluster, performance_secondary: Cluster) -> None:
+    """Demote a primary, and make it the DR secondary of a performance secondary under its own name."""
+    await world.execute(on_primary(primary, Mode.DR, "demote"))
+    await world.execute(on_primary(performance_secondary, Mode.DR, "enable"))
+    token = await world.invite(performance_secondary, Mode.DR, primary.name)
+    await world.execute(commands.update_primary(primary, token, confirm=True))
+    await asyncio.sleep(2.5)
+    assert not find_lag(primary)
+
+
 async def make_old_primary_the_dr_secondary_of_its_performance_secondary(world: MistakesWorld) -> None:
     london, paris, _ = world.clusters
     await replicate(world, paris, london, Mode.PERFORMANCE)
-    await world.execute(on_primary(london, Mode.DR, "demote"))
-    await world.execute(on_primary(paris, Mode.DR, "enable"))
-    token = await world.invite(paris, Mode.DR, "london")
-    await world.execute(commands.update_primary(london, token, confirm=True))
-    await asyncio.sleep(2.5)
-    assert not find_lag(london)
+    await make_dr_secondary(world, london, paris)
 
 
 def read_local_records(cluster: Cluster) -> dict[bytes, bytes]:
@@ -434,7 +439,79 @@ def test_promoted_performance_secondary_lists_its_old_primary_once() -> None:
         await world.execute(on_primary(paris, Mode.DR, "config", stop_writes_after=FENCE_S))
         await asyncio.sleep(2 * FENCE_S)
         await world.write(paris, "secret/not-fenced")
-        assert [(entry.id, entry.mode) for entry in paris.replication_state.secondaries] == [("london", Mode.DR)]
+        assert list_secondaries(paris) == [("london", Mode.DR)]
+
+    run(scenario)
+
+
+def list_secondaries(cluster: Cluster) -> list[tuple[str, Mode]]:
+    return [(entry.id, entry.mode) for entry in cluster.replication_state.secondaries]
+
+
+def test_second_entry_that_an_earlier_release_acknowledged_is_removed() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        paris = world.paris
+        await make_old_primary_the_dr_secondary_of_its_performance_secondary(world)
+        transitions = paris.running_node().consensus.replication.transitions
+        with mock.patch.object(transitions, "drop_duplicates", mock.AsyncMock()):
+            await promote(world, paris)
+            await paris.run(transitions.announced(paris.replication_state.announce_to))
+            await world.execute(on_primary(paris, Mode.DR, "config", stop_writes_after=FENCE_S))
+            await asyncio.sleep(2 * FENCE_S)
+            assert paris.running_node().consensus.replication.fence.rejects_writes()
+        await asyncio.sleep(5)
+        assert list_secondaries(paris) == [("london", Mode.DR)]
+        await world.write(paris, "secret/not-fenced")
+
+    run(scenario)
+
+
+def test_performance_entry_stays_when_a_departed_dr_secondary_takes_it_over() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, _, berlin = world.clusters
+        await replicate(world, berlin, london)
+        await world.execute(on_secondary(berlin, "disable"))  # london still lists it
+        await build_chain(world)
+        before = list_secondaries(london)
+        await world.execute(on_secondary(berlin, "promote", force=True, drill=False))
+        await asyncio.sleep(10)
+        assert berlin.upstream is london
+        assert list_secondaries(london) == before
+
+    run(scenario)
+
+
+def test_old_primary_that_is_listed_under_another_id_is_superseded_again_after_a_rebuild() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await replicate(world, paris, london, Mode.PERFORMANCE)
+        await world.save_snapshot(london)
+        await make_dr_secondary(world, london, paris)
+        await promote(world, paris)
+        await asyncio.sleep(5)
+        world.destroy_disks(london)
+        world.console.root_tokens.append(await london.initialize())
+        await world.execute(commands.restore(london, world.snapshots[0], force=True))
+        await check_london_is_told(world, by=paris)
+        await asyncio.sleep(5)
+        assert not find_lag(london)
+        assert list_secondaries(paris) == [("london", Mode.DR)]
+
+    run(scenario)
+
+
+def test_old_primary_is_superseded_although_a_dr_secondary_has_its_cluster_id() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await world.save_snapshot(london)
+        await replicate(world, paris, london, Mode.PERFORMANCE)
+        await world.execute(commands.restore(berlin, world.snapshots[0], force=True))
+        await start_cluster(world, berlin)
+        await make_dr_secondary(world, berlin, paris)
+        isolate_cluster(world, london)
+        await promote(world, paris)
+        await asyncio.sleep(30)
+        await check_london_is_told(world, by=paris)
 
     run(scenario)
 

@@ -41,7 +41,7 @@ IGNORED_FIELDS = {
     "Read": {"mode"},
     "Report": {"audited", "unreachable"},
     "Reported": {"audited", "fenced"},
-    "Secondary": {"former_downstream"},
+    "Secondary": {"former_downstream", "former_id"},
     "Site": {"region"},
     "Supersede": {"siblings", "timeline"},
     "Superseded": {"divergence"},
