@@ -40,8 +40,8 @@ MUTANTS = (
         Edit(
             "cluster/seal/quorum_guard.py",
             "QuorumGuard.check",
-            "now_s - contact.recovery_age_s > self._still_since_s",
-            "False",
+            "if now_s - contact.recovery_age_s > self._still_since_s: self._abandon()",
+            "pass",
         ),
         (_GUARD + "recovery_during_a_pause_abandons_the_node_until_it_is_unsealed",),
     ),
@@ -51,8 +51,8 @@ MUTANTS = (
         Edit(
             "cluster/seal/quorum_guard.py",
             "QuorumGuard.check",
-            "now_s - contact.recovery_age_s > self._still_since_s",
-            "contact.recovery_age_s < math.inf",
+            "if now_s - contact.recovery_age_s > self._still_since_s: self._abandon()",
+            "if contact.recovery_age_s < math.inf: self._abandon()",
         ),
         (_GUARD + "node_that_has_served_since_its_pause_ignores_a_recovery",),
     ),

@@ -94,8 +94,8 @@ MUTANTS = (
         Edit(
             "core/pipeline/remote.py",
             "RemoteCommitter._send",
-            "proposal.lock_key",
-            "''",
+            "barrier = self.gate()",
+            "barrier = self.gate(); proposal = proposal._replace(lock_key='')",
         ),
         _unit("a_worker_does_not_overtake_a_write_that_holds_the_lock_of_the_object"),
     ),
