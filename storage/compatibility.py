@@ -142,3 +142,6 @@ orders_restores = _from(FeatureLevel.V0_8)
 
 accepts_final_slashes = _from(FeatureLevel.V0_9)
 """The leader decodes `Request.has_final_slash` and `Request.has_empty_filter`."""
+
+keeps_former_ids = _from(FeatureLevel.V0_9)
+"""Members keep `Secondary.former_id` when they rewrite the replication state."""

@@ -27,6 +27,7 @@ from holdfast.cluster.replication.records import (
 )
 from holdfast.cluster.replication.state_writer import ReplicationStateWriter, reevaluated
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
+from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch
 
 SECRET_BYTES = 32
@@ -212,7 +213,8 @@ class Secondaries(ReplicationStateWriter):
         }
         if not duplicates:
             return
-        if any(entry.is_former_primary for entry in duplicates.values()):
+        was_primary = any(entry.is_former_primary for entry in duplicates.values())
+        if was_primary and compatibility.keeps_former_ids(self._raft.state.feature_level):
             secondary = replace(secondary, former_id=former_primary_id(secondary.site))
         remaining = (entry for entry in replication_state.secondaries if entry.id not in duplicates)
         await self._store(

@@ -19,6 +19,7 @@ from support.virtual.replication_sim.world import api_path
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.rotation import key_term
+from holdfast.storage.feature_level import FeatureLevel
 
 
 async def check_london_is_told(world: MistakesWorld, by: Cluster) -> None:
@@ -441,6 +442,19 @@ def test_promoted_performance_secondary_lists_its_old_primary_once() -> None:
         await world.write(paris, "secret/not-fenced")
         assert list_secondaries(paris) == [("london", Mode.DR)]
 
+    run(scenario)
+
+
+@pytest.mark.parametrize("level", [FeatureLevel.V0_8, FeatureLevel.V0_9])
+def test_former_id_is_stored_only_from_level_8(level: FeatureLevel, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        await make_old_primary_the_dr_secondary_of_its_performance_secondary(world)
+        await promote(world, world.paris)
+        await asyncio.sleep(5)
+        (entry,) = world.paris.replication_state.secondaries
+        assert bool(entry.former_id) == (level is FeatureLevel.V0_9)
+
+    monkeypatch.setattr("holdfast.cluster.seal.initialize.NEWEST_LEVEL", level)
     run(scenario)
 
 

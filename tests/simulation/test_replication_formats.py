@@ -41,7 +41,7 @@ IGNORED_FIELDS = {
     "Read": {"mode"},
     "Report": {"audited", "unreachable"},
     "Reported": {"audited", "fenced"},
-    "Secondary": {"former_downstream", "former_id"},
+    "Secondary": {"former_downstream"},
     "Site": {"region"},
     "Supersede": {"siblings", "timeline"},
     "Superseded": {"divergence"},
