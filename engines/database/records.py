@@ -18,6 +18,7 @@ import msgspec
 from holdfast.common.durations import parse_seconds
 from holdfast.common.network.connect import AGE_MAX_S
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView, Texts, records
+from holdfast.core.plugin.fields import INTEGER_MAX
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
@@ -142,6 +143,7 @@ class Statements(Texts):
     """A parameter that takes an SQL string or a list of SQL strings. Commas are not treated as separators."""
 
     default: Any = None
+    count_max: int = INTEGER_MAX  # only their total size is limited
     value_format: Format | None = Format.SQL
 
     def read(self, value: Any, name: str) -> Any:
