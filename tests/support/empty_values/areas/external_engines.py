@@ -7,7 +7,7 @@ import jwt
 from support.differential.comparison import Response
 from support.empty_values.areas.common import Surroundings, at, sign, stored
 from support.empty_values.effects import HOUR_S
-from support.empty_values.scenarios import Area, Effects, Scenario, Step, mount, read, write
+from support.empty_values.scenarios import Area, Effects, Scenario, Step, delete, mount, read, write
 from support.fakes.aws_cloud import ACCOUNT, aws_cloud
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.servers import postgres, slapd
@@ -98,9 +98,11 @@ def database(surroundings: Surroundings) -> Area:
     denied_step = read("database/creds/other$n").denied("another role").fixed()
     shared = at(connection, "database/config/main").sending(allowed_roles=["*"])
     static = write("database/static-roles/app", db_name="main", username="$user", rotation_period="24h")
+    # A lease whose revocation statement is "," cannot be revoked, and would keep the mount.
+    unmount = (write("sys/leases/revoke-force/database"), delete("sys/mounts/database"))
     return Area(
         (
-            mount("database"),
+            replace(mount("database"), undo=unmount),
             shared,
             at(role, "database/roles/first").sending(db_name="main"),
             read("database/creds/first", saves={"user": "data.username"}),
