@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from holdfast.cluster.replication.records import Invitation, ReplicationState, Secondary, Site, reserve_filters
+from holdfast.cluster.replication.records import Invitation, Mode, ReplicationState, Secondary, Site, reserve_filters
 
 
 def revoked_sites(earlier: ReplicationState, current: ReplicationState | None) -> list[Site]:
@@ -41,12 +41,14 @@ def without_revoked(earlier: ReplicationState, current: ReplicationState | None)
         if part.superseded is not None and part.superseded.site.cluster_id in known:
             superseded = replace(part.superseded, site=known[part.superseded.site.cluster_id])
         ids = {secondary.id for secondary in secondaries}
+        dr_ids = {secondary.id for secondary in secondaries if secondary.mode is Mode.DR}
+        reserved = reserve_filters(invitation for invitation in invitations if invitation.id in dr_ids)
         return replace(
             part,
             secondaries=secondaries,
             siblings=tuple(remaining(part.siblings)),
             announce_to=tuple(name for name in part.announce_to if name in ids),
-            invitations=tuple(invitation for invitation in invitations if invitation.id not in ids),
+            invitations=(*reserved, *(invitation for invitation in invitations if invitation.id not in ids)),
             primary=None if part.primary is None else known.get(part.primary.cluster_id),
             superseded=superseded,
             upstream=None if part.upstream is None else restrict(part.upstream, part.upstream.invitations),

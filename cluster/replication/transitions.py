@@ -28,6 +28,7 @@ from holdfast.cluster.replication.records import (
     ConsistentPoint,
     Divergence,
     Epoch,
+    Invitation,
     Mode,
     Promotion,
     ReplicationState,
@@ -381,11 +382,14 @@ class Transitions(Secondaries):
         *earlier, new = self._next(
             (*(entry for entry in own if entry.id not in followed), *part.epochs), after=held.revision
         )
+        # A DR secondary has no filter, so one that takes a performance secondary's ID or place leaves it reserved.
+        performance_ids = {entry.id for entry in secondaries.values() if entry.mode is Mode.PERFORMANCE}
+        holders: tuple[Secondary | Invitation, ...] = (*part.invitations, *siblings, *part.secondaries)
         promoted = ReplicationState(
             role=Role.PRIMARY,
             epochs=(*earlier, replace(new, promotion=promotion)),
             secondaries=tuple(secondaries.values()),
-            invitations=reserve_filters(entry for entry in part.invitations if entry.id not in secondaries),
+            invitations=reserve_filters(entry for entry in holders if entry.id not in performance_ids),
             announce_to=tuple(name for name in secondaries if name not in informed),
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
             upstream=part.upstream,

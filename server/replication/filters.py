@@ -75,10 +75,12 @@ class PathFilters:
         """Exclude these mounts and namespaces from replication to a secondary or, with `allow`, exclude all others.
 
         Raises InvalidArgument for a path that is neither a mount nor a namespace, unless the filter already denies it.
+        Raises FailedPrecondition unless this cluster is the primary, and NotFound for an unknown ID.
         """
         await reevaluate(self._replication.state_tracker, lambda: self._set(name, paths, allow=allow))
 
     async def _set(self, name: str, paths: Sequence[str], *, allow: bool) -> None:
+        self._replication.transitions.check_owns_filters()  # NotFound would suggest that the secondary is gone
         old, revision = self._filter_of(name), self._replication.state_tracker.revision
         layout = await self._layout()
         targets = {target.path: target for target in layout.targets}
