@@ -8,7 +8,7 @@ pause may serve a request before its timer fires. Requests therefore get the bar
 
 Only contact that was seen can be lost. A node that has had no quorum since it started, or that operators unsealed
 without one, is watched from its first contact on. Sealing it again immediately would only lead operators to disable the
-guard.
+guard. If it was paused before a check saw that contact, it wakes then like any other node.
 
 After a gap between observations that exceeds the grace period, the reported contact age is ignored: a follower that
 resumes first reads the leader's old heartbeats from its sockets and may mistake them for contact. The node serves no
@@ -17,7 +17,7 @@ once it has also caught up. A single voter is its own quorum and cannot lose it 
 remains: contact may appear newer than it is by less than one grace period, so a follower that is paused repeatedly
 seals within twice the grace period.
 
-A cluster that stood still was not working. If a node is waking, or has sealed itself here, and learns that the cluster
+A cluster that stood still was not working. If a node was paused, or has sealed itself here, and learns that the cluster
 was recovered from quorum loss without it in the meantime, it seals and is *abandoned*: only an operator unseals it.
 
 The guard and consensus use CLOCK_BOOTTIME where it exists. CLOCK_MONOTONIC stops while the machine is suspended, so old
@@ -93,6 +93,7 @@ class RemovalGuard:
 #     idle --(fresh contact)--> armed --(contact older than the grace)--> idle, seal
 #                               armed --(a pause)--> asking --(an answer)--> armed
 #                                                    asking --(no answer within the grace)--> idle, seal
+#     idle --(a pause, and contact before or after it)--> asking
 #
 # Only contact that this process has seen can be lost. A node is idle if it has had no quorum since it started, or if it
 # was deliberately unsealed without one. The first contact arms it.
@@ -107,11 +108,13 @@ class WatchResult(enum.Enum):
     """The result of a check for quorum contact. LOST and SLEPT require sealing the node.
 
     WOKE: the process was paused, and must send a new challenge. LOST: there was no contact for the grace period.
-    SLEPT: no majority answered in time after a pause.
+    SLEPT: no majority answered in time after a pause. WOKE_IDLE: the process was paused, but has had no contact that it
+    could lose. WOKE follows at the first contact.
     """
 
     HOLD = "hold"
     WOKE = "woke"
+    WOKE_IDLE = "woke_idle"
     LOST = "lost"
     SLEPT = "slept"
 
@@ -130,6 +133,9 @@ class QuorumWatch:
         self._start_s = start_s
         self._seen_s = start_s
         self._armed = False
+        self._has_woken_idle = False
+        self.paused_s = 0.0
+        """How long the latest pause lasted."""
         self.answer_by_s: float | None = None
         """After a pause, the time by which a majority must have answered; None unless the node is asking."""
 
@@ -154,14 +160,23 @@ class QuorumWatch:
         is_answered: a majority has answered a challenge that was sent after the latest WOKE.
         """
         assert now_s >= self._seen_s, "time goes back"
-        gap_s, self._seen_s = now_s - self._seen_s, now_s
+        gap_s = now_s - self._seen_s
+        # An idle watch has seen no contact after this time, or the previous observation would have armed it.
+        idle_since_s = max(self._start_s, self._seen_s - self.grace_s)
+        self._seen_s = now_s
         fresh = contact_age_s <= self.grace_s and now_s - contact_age_s > self._start_s
         slept = gap_s > self.grace_s * (1 if fresh else _PAUSE_SHARE) and not alone
+        if slept:
+            self.paused_s = gap_s
         if self.answer_by_s is not None and now_s > self.answer_by_s:
             self.answer_by_s = None
             self._armed = False
             return WatchResult.SLEPT
-        if self._armed and slept:
+        if slept or self._has_woken_idle:
+            self._armed = self._armed or now_s - contact_age_s > idle_since_s
+            self._has_woken_idle = not self._armed
+            if not self._armed:
+                return WatchResult.WOKE_IDLE if slept else WatchResult.HOLD
             if self.answer_by_s is None:
                 self.answer_by_s = now_s + self.grace_s
             return WatchResult.WOKE
@@ -169,15 +184,19 @@ class QuorumWatch:
             return WatchResult.HOLD
         self.answer_by_s = None
         lost = self._armed and not fresh
-        # The first observation after a pause does not count; the next one decides.
-        self._armed = fresh and not slept
+        self._armed = fresh
         return WatchResult.LOST if lost else WatchResult.HOLD
 
     def opened(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> None:
-        """Record that the node was just unsealed, and forget any earlier loss of contact."""
+        """Record that the node was just unsealed, and forget any earlier loss of contact.
+
+        A pause that has not been observed yet interrupted the unsealing, and is left for the next `observe` to report.
+        """
         self._armed = False
+        self._has_woken_idle = False
         self.answer_by_s = None
-        self.observe(now_s, contact_age_s, alone=alone)
+        if now_s - self._seen_s <= self.grace_s * _PAUSE_SHARE:
+            self.observe(now_s, contact_age_s, alone=alone)
 
     def __repr__(self) -> str:
         return f"<QuorumWatch {'armed' if self._armed else 'idle'}, grace {self.grace_s} s>"
@@ -303,17 +322,18 @@ class QuorumGuard:
         is_alone = contact.alone and not contact.has_peers  # a non-voter can be recovered too
         verdict = watch.observe(now_s, age_s, alone=is_alone, is_answered=contact.is_answered)
         self._lacks_leader = watch.armed and contact.leader_age_s > self._grace_s
+        if verdict in (WatchResult.WOKE, WatchResult.WOKE_IDLE):
+            self._still_since_s = min(self._still_since_s, before_s)
         if now_s - contact.recovery_age_s > self._still_since_s:
             self._abandon()
         if verdict is WatchResult.HOLD:
             has_proofs = self.is_waking and watch.answer_by_s is None and contact.is_current
             if has_proofs and contact.has_met_members:
                 self._resume()
-        elif self._seal.sealed:
+        elif self._seal.sealed or verdict is WatchResult.WOKE_IDLE:
             return
         elif verdict is WatchResult.WOKE:
-            self._still_since_s = min(self._still_since_s, before_s)
-            self._ask(now_s - before_s)
+            self._ask(watch.paused_s)
         else:
             self._still_since_s = min(self._still_since_s, now_s - age_s)
             self._seal_node(verdict, age_s)

@@ -56,7 +56,7 @@ MUTANTS = (
     Mutant(
         "watch_ignores_a_pause",
         "a node that was suspended serves once more on messages of long ago",
-        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "self._armed and slept", "False"),
+        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "slept or self._has_woken_idle", "False"),
         (
             _GUARD + "node_serves_after_a_pause_once_answered_and_current",
             _PROPERTIES + "message_buffered_during_pause_does_not_prevent_seal",
@@ -64,8 +64,13 @@ MUTANTS = (
     ),
     Mutant(
         "watch_believes_what_it_sees_on_waking",
-        "the first message after a sleep rearms the watch as if it were fresh",
-        Edit("cluster/seal/quorum_guard.py", "QuorumWatch.observe", "fresh and (not slept)", "fresh"),
+        "a node that is paused before a check has seen its first contact serves without asking",
+        Edit(
+            "cluster/seal/quorum_guard.py",
+            "QuorumWatch.observe",
+            "slept or self._has_woken_idle",
+            "self._armed and slept",
+        ),
         (_PROPERTIES + "verdict_matches_contact_history",),
     ),
     Mutant(

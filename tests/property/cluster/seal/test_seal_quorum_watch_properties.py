@@ -26,7 +26,7 @@ steps = st.lists(
 def test_verdict_matches_contact_history(steps: list[tuple[float, float, bool, str]]) -> None:
     watch = QuorumWatch(grace_s=GRACE_S, start_s=START_S)
     now, contact, believed = START_S, START_S, False
-    woke = None
+    woke, woke_idle = None, False
     for elapsed, share, has_contact, action in steps:
         before, now = now, now + elapsed
         if has_contact:
@@ -35,12 +35,22 @@ def test_verdict_matches_contact_history(steps: list[tuple[float, float, bool, s
         slept = now - before > GRACE_S or (not fresh and now - before > 0.8 * GRACE_S)
         if action == "open":
             watch.opened(now, now - contact)
-            believed, woke = fresh and not slept, None
-            continue
+            believed, woke, woke_idle = False, None, False
+            if now - before <= 0.8 * GRACE_S:
+                believed = fresh
+                continue
         verdict = watch.observe(now, now - contact, is_answered=action == "answer")
-        if not believed:
+        if not believed and (slept or woke_idle):
+            believed = now - (now - contact) > max(START_S, before - GRACE_S)
+            woke_idle = not believed
+            if believed:
+                assert verdict is WatchResult.WOKE
+                woke = now
+            else:
+                assert verdict is (WatchResult.WOKE_IDLE if slept else WatchResult.HOLD)
+        elif not believed:
             assert verdict is WatchResult.HOLD, "what was never seen cannot be lost"
-            believed = fresh and not slept
+            believed = fresh
         elif woke is not None and now > woke + GRACE_S:
             assert verdict is WatchResult.SLEPT
             believed, woke = False, None
@@ -58,6 +68,7 @@ def test_verdict_matches_contact_history(steps: list[tuple[float, float, bool, s
 @given(gaps=st.lists(st.floats(0.001, 0.99 * GRACE_S), min_size=1, max_size=80), ages=st.data())
 def test_node_with_quorum_contact_is_never_sealed(gaps: list[float], ages: st.DataObject) -> None:
     watch, now = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S + 2 * GRACE_S
+    watch.observe(now, 0.0, alone=True)  # the lead time is not a pause
     for gap in gaps:
         now += gap
         assert watch.observe(now, ages.draw(st.floats(0.0, GRACE_S))) is WatchResult.HOLD
@@ -69,7 +80,7 @@ def test_a_node_that_never_had_a_quorum_is_never_sealed(gaps: list[float]) -> No
     watch, now = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S
     for gap in gaps:
         now += gap
-        assert watch.observe(now, now - START_S) is WatchResult.HOLD
+        assert watch.observe(now, now - START_S) in (WatchResult.HOLD, WatchResult.WOKE_IDLE)
     assert not watch.armed
 
 
@@ -77,7 +88,7 @@ def test_a_node_that_never_had_a_quorum_is_never_sealed(gaps: list[float]) -> No
 @given(lead=st.floats(0.1, 500.0), gaps=st.lists(st.floats(0.001, 3.0), min_size=1, max_size=80))
 def test_lost_contact_seals_once_at_first_check_after_grace_period(lead: float, gaps: list[float]) -> None:
     watch, contact = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S + lead
-    watch.observe(contact, 0.0)
+    watch.observe(contact, 0.0, alone=True)  # the lead time is not a pause
     now, sealed = contact, False
     for gap in gaps:
         now += gap

@@ -146,6 +146,52 @@ async def test_recovery_during_a_pause_abandons_the_node_until_it_is_unsealed(is
         assert (rig.seal.sealed, rig.consensus.is_abandoned) == (False, False)
 
 
+async def test_node_that_is_paused_before_a_check_sees_its_first_contact_seals_without_an_answer() -> None:
+    async with guarded(contact=False) as rig:
+        rig.clock.now_s += 2 * GRACE_S
+        rig.consensus.quorum_contact_age_s = 2 * GRACE_S - 0.5
+        with pytest.raises(NoLeader, match="was paused"):
+            rig.guard.check_leader()
+        rig.passes(GRACE_S + 1, contact=False)
+        assert rig.seal.sealed
+
+
+async def test_node_that_was_unsealed_without_a_quorum_serves_after_a_pause_and_asks_at_its_first_contact() -> None:
+    async with guarded() as rig:
+        rig.passes(GRACE_S + 1, contact=False)
+        await unsealed(rig.seal, rig.shares)
+        rig.passes(2 * GRACE_S, contact=False, steps=1)
+        rig.passes(2 * GRACE_S, contact=False)
+        rig.guard.check_leader()
+        assert not rig.seal.sealed
+        rig.passes(1, contact=True)
+        assert rig.guard.is_waking
+        answer(rig, has_met_members=True)
+        rig.guard.check_leader()
+
+
+async def test_pause_during_an_unsealing_is_followed_by_asking() -> None:
+    async with guarded() as rig:
+        rig.seal.seal("an operator sealed it")
+        rig.clock.now_s += GRACE_S + 1
+        await unsealed(rig.seal, rig.shares)
+        with pytest.raises(NoLeader, match="was paused"):
+            rig.guard.check_leader()
+
+
+@pytest.mark.parametrize(("has_contact", "is_sealed"), [(False, False), (False, True), (True, True)])
+async def test_recovery_during_a_pause_abandons_a_node_that_was_sealed_or_had_no_quorum(
+    has_contact: bool, is_sealed: bool
+) -> None:
+    async with guarded(contact=has_contact) as rig:
+        if is_sealed:
+            rig.seal.seal("an operator sealed it")
+        rig.passes(GRACE_S + 1, contact=False, steps=1)
+        rig.consensus.recovery_age_s = 5
+        rig.passes(1, contact=False)
+        assert (rig.seal.sealed, rig.consensus.is_abandoned) == (True, True)
+
+
 async def test_recovery_before_a_pause_seals_nothing() -> None:
     async with guarded() as rig:
         pause(rig)
