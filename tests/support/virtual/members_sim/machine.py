@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +15,7 @@ from support.node.memory_store import MemoryStore
 from support.virtual.replication_sim.cluster import Cluster
 
 from holdfast.cluster.raft import recovery
-from holdfast.cluster.raft.entries import Position
+from holdfast.cluster.raft.entries import Entry, Position, decode_entry
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.lineage import ID_BYTES
 from holdfast.cluster.raft.snapshot_install import reconcile
@@ -40,15 +41,34 @@ class Image:
 
 _EMPTY = Image("empty", {}, {}, {})
 
+_ENTRY_PREFIX = b"l"
+
+
+class _JournalStore(MemoryStore):
+    """Reports each log entry that is written to it."""
+
+    on_entry: Callable[[Entry], None]
+
+    def write(self, puts: Sequence[tuple[bytes, bytes]], deletes: Sequence[bytes] = ()) -> None:
+        super().write(puts, deletes)
+        for key, value in puts:
+            if key.startswith(_ENTRY_PREFIX):
+                self.on_entry(decode_entry(value))
+
 
 class Machine(Cluster):
-    """One node, with the images of its disk. is_healthy: whether it is a member that nothing may stop."""
+    """One node, with the images of its disk.
+
+    is_healthy: whether it is a member that nothing may stop.
+    cluster_digests: the digests of all entries that it has stored as such a member, including the trimmed ones.
+    """
 
     def __init__(self, name: str, **options: Any) -> None:
         super().__init__(name, **options)
         self.images: list[Image] = []
         self.own_write: Position | None = None
         self.is_healthy = False
+        self.cluster_digests: set[bytes] = set()
 
     def runs_job(self, name: str) -> bool:
         return name == "clock" or super().runs_job(name)
@@ -70,7 +90,13 @@ class Machine(Cluster):
         except ConfigError as error:
             self._trace.add(f"      {self} does not start: {error}")
         else:
+            self.journal = _JournalStore.of(self.journal.durable)
+            self.journal.on_entry = self._note_entry
             await super().start()
+
+    def _note_entry(self, entry: Entry) -> None:
+        if self.is_healthy:
+            self.cluster_digests.add(entry.digest)
 
     async def stop(self) -> None:
         self.crash()

@@ -11,7 +11,7 @@ from support.virtual.members_sim.resizing import restart
 from support.virtual.members_sim.world import REACH_S, MemberWorld
 from support.virtual.replication_sim.environment import Violation
 
-from holdfast.cluster.raft.entries import Entry, Kind, Position
+from holdfast.cluster.raft.entries import Kind, Position
 from holdfast.cluster.raft.journal import Journal
 from holdfast.proto.errors import HoldfastError
 
@@ -29,7 +29,7 @@ async def restore_image(world: MemberWorld) -> None:
             await restart(world, world.rng.choice(others))  # without a leader, a member accepts any node's session
         await world.check_serving(others)
     if node in world.members:
-        await _bring_back(world, node)
+        await bring_back(world, node)
     else:
         world.counts["former member restored"] += 1
         await node.stop()
@@ -88,7 +88,7 @@ async def _check_member(world: MemberWorld, node: Machine, others: list[Machine]
         world.streams.isolate()
 
 
-async def _bring_back(world: MemberWorld, node: Machine) -> None:
+async def bring_back(world: MemberWorld, node: Machine) -> None:
     """Require that the node catches up by itself, or that it keeps its own writes until the operator wipes it.
 
     Once the members have trimmed their logs, nobody can tell whether a former single voter has writes of its own.
@@ -117,22 +117,14 @@ async def _bring_back(world: MemberWorld, node: Machine) -> None:
 
 
 def _has_own_batch(world: MemberWorld, node: Machine) -> bool:
-    """Return whether the node's log has a write at an index at which a member has another entry."""
+    """Return whether the node's log has a write that no healthy member has ever stored."""
     own = node.read_log()
-    other = next(member for member in world.members if member is not node).read_log()
     entries = map(own.entry, range(own.base.index + 1, own.last_index + 1))
-    return any(
-        entry.kind is Kind.BATCHES
-        and (
-            entry.term > other.base.term  # a trimmed entry has at most the term of the base
-            if entry.index < other.base.index
-            else other.at(entry.index) is not None and not _holds(other, entry)
-        )
-        for entry in entries
-    )
+    batches = {entry.digest for entry in entries if entry.kind is Kind.BATCHES}
+    return bool(batches.difference(*(machine.cluster_digests for machine in world.clusters)))
 
 
-def _holds(log: Journal, position: Entry | Position) -> bool:
+def _holds(log: Journal, position: Position) -> bool:
     found = log.at(position.index)
     return found is not None and found.digest == position.digest
 

@@ -65,6 +65,7 @@ class MemberWorld(BaseWorld):
             node.settings["seal"] = SealSettings(quorum_loss_grace=GRACE_S, on_quorum_return=unsealing)
             node.settings["raft"] = raft
             node.raft_timing = _choose_raft_timing
+        founder.is_healthy = True
         await founder.start()
         await asyncio.sleep(1)
         created = await founder.request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
