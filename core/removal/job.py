@@ -46,6 +46,9 @@ BUSY_S = 0.05
 _PROGRESS_S = 1.0
 """The interval at which a scan stores how far it has come."""
 
+_RETRY_S = 10.0
+"""How long a removal rests after it has met a damaged record. Each attempt scans all tokens and leases."""
+
 _PAGE = expiration.PAGE
 _CONFLICTS_MAX = 8
 _TIMEOUT_S = 10.0
@@ -89,6 +92,7 @@ class RemovalJob:
         self._is_secondary = is_secondary
         self._can_write_shared = can_write_shared
         self._pending: list[str] = []
+        self._retry_at_s: dict[str, float] = {}
         self._watched = b""
         """The storage key of the removals, while `_pending` has all that are not completed."""
         self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
@@ -103,11 +107,15 @@ class RemovalJob:
         if not self._watched:
             await self._list_removals()
         async for key in paced(list(self._pending)):
+            if self._runtime.monotonic() < self._retry_at_s.get(key, 0.0):
+                continue
             try:
                 if await self._advance(key) and key in self._pending:
                     self._pending.remove(key)
-            except (_Outdated, Conflict, Inconsistent):  # the others must not wait for it
+            except (_Outdated, Conflict):  # the others must not wait for it
                 continue
+            except Inconsistent:
+                self._retry_at_s[key] = self._runtime.monotonic() + _RETRY_S
         if not self._watched:
             return BUSY_S
         return IDLE_S if self._pending else IdlePause(IDLE_S)
@@ -124,6 +132,7 @@ class RemovalJob:
     async def _list_removals(self) -> None:
         txn = self._transaction()
         self._watched = txn.physical(REMOVALS)  # watch before reading
+        self._retry_at_s = {}
         try:
             self._pending = await all_names(txn, REMOVALS)
         except BaseException:

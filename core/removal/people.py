@@ -18,7 +18,8 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.removal.scanning import Scanner
-from holdfast.proto.errors import Inconsistent, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.inconsistency import TornRead
 from holdfast.storage.transaction import Transaction
 
@@ -57,7 +58,8 @@ async def find_people(txn: Transaction, top: Scope, person: str) -> list[Match]:
             if matched_by := _match(entity, wanted.casefold()):
                 matches.append(Match(scope, entity, matched_by))
     if scanner.unreadable:
-        raise Inconsistent("an entity cannot be read, and may have this name too: give the person's entity ID")
+        record = await txn.get(scanner.last_unreadable)  # so that the report can name it
+        raise BadRecord("an entity cannot be read, and may have this name too: give the person's entity ID", record)
     return sorted(matches, key=lambda match: (match.scope.path, match.entity.created))
 
 

@@ -25,6 +25,8 @@ class Scanner:
         self._since_pause = 0
         self.scanned = 0
         self.unreadable = 0
+        self.last_unreadable = ""
+        """The path of the last record that could not be decoded."""
 
     async def scan(self, folder: str, decode: Callable[[bytes], T]) -> AsyncIterator[tuple[str, T]]:
         """Yield the last path segment and the content of each readable record below a folder."""
@@ -34,6 +36,7 @@ class Scanner:
                     decoded = decode(record)
                 except BadRecord:
                     self.unreadable += 1
+                    self.last_unreadable = path
                 else:
                     yield path.rpartition("/")[2], decoded
             await self.count(len(page))

@@ -240,6 +240,31 @@ async def test_unreadable_token_does_not_stop_the_removal_but_leaves_it_incomple
     assert await accepted(company, ann["entity_id"], ann["client_token"]) == [False]
 
 
+async def test_removal_rests_while_a_record_is_damaged_and_resumes_after_the_repair() -> None:
+    company = await Company.create()
+    node = company.node
+    ann = await company.hire("ann")
+    await company.send("start", "ann")
+    path = f"{store.tokens_prefix(store.ROOT)}/salt"
+    damage, repair = (Transaction(node.consensus, node.barrier) for _ in range(2))
+    repair.put(path, await Transaction(node.consensus, node.barrier).get(path))
+    damage.delete(path)
+    await node.consensus.propose(damage.batch(), timeout_s=1)
+    commits = []
+    node.consensus.subscribe(lambda revision, _: commits.append(revision))
+    has_written = []
+    for elapsed_s in (0, 1, 10):
+        node.time += elapsed_s
+        commits.clear()
+        await company.job.turn()
+        has_written.append(bool(commits))
+    assert has_written == [True, False, True]
+    await node.consensus.propose(repair.batch(), timeout_s=1)
+    node.time += 10
+    await company.job.turn()
+    assert await accepted(company, ann["entity_id"], ann["client_token"]) == [False]
+
+
 class Creations:
     """One object of each kind, created with a token."""
 
