@@ -284,7 +284,7 @@ class QuorumGuard:
         self._still_since_s = math.inf
         """Since when a pause or a lost quorum has kept this node from serving; infinite if neither does."""
         self._returned_s: float | None = None
-        """When a node that lost its quorum found it again, and asked all members to answer."""
+        """When a sealed node found its quorum after a standstill, and asked all members to answer."""
         self._was_sealed = True
 
     def start(self) -> None:
@@ -324,6 +324,8 @@ class QuorumGuard:
         self._lacks_leader = watch.armed and contact.leader_age_s > self._grace_s
         if verdict in (WatchResult.WOKE, WatchResult.WOKE_IDLE):
             self._still_since_s = min(self._still_since_s, before_s)
+        if verdict is not WatchResult.HOLD:
+            self._returned_s = None
         if now_s - contact.recovery_age_s > self._still_since_s:
             self._abandon()
         if verdict is WatchResult.HOLD:
@@ -361,7 +363,6 @@ class QuorumGuard:
 
     def _seal_node(self, verdict: WatchResult, age_s: float) -> None:
         self.lost_quorum = True
-        self._returned_s = None
         if verdict is WatchResult.SLEPT:
             reason = (
                 f"this node was paused for {self._paused_s:.1f} s, and no majority of the voters answered it within"
@@ -375,13 +376,14 @@ class QuorumGuard:
         self._on_sealed()
 
     def poll_quorum_return(self) -> bool:
-        """Return whether this node sealed itself on quorum loss, and may now unseal itself with a provider.
+        """Return whether this sealed node may now use a provider. After a pause or a lost quorum, it must wait.
 
         The nodes that a recovery has left out can elect a leader before they redial the recovered node. So this waits,
         like a waking node, for the members that do not answer.
         """
-        if not self.lost_quorum:
-            return False
+        self.check()  # a provider's response may be read before the timer notices a pause
+        if self._still_since_s == math.inf:
+            return True
         now_s = self._runtime.monotonic()
         contact = self._consensus.contact()
         if now_s - contact.recovery_age_s > self._still_since_s:  # the next `check` would come after the unsealing

@@ -138,7 +138,8 @@ class Sealing:
             node_id=node_id,
             ask=settings.unseals_from_peers,
             first=self.providers.unseal if is_auto else None,
-            lost_quorum=self._guard.poll_quorum_return if is_auto else lambda: self._guard.lost_quorum,
+            lost_quorum=lambda: self._guard.lost_quorum,
+            may_unseal=self._guard.poll_quorum_return if is_auto else lambda: True,
             runtime=runtime,
         )
 

@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,8 @@ from support.virtual.members_sim import resizing, restores
 from support.virtual.members_sim.run import run_scenario, run_seed
 from support.virtual.members_sim.world import GRACE_S, REACH_S, MemberWorld
 
-from holdfast.server.config import RaftSettings
+from holdfast.cluster.seal.providers.manager import ProviderManager
+from holdfast.server.config import RaftSettings, SealSettings
 
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 
@@ -46,6 +48,47 @@ def test_node_that_is_paused_just_after_its_restart_is_abandoned_by_a_recovery()
             await world.check_not_outdated(node, "second cluster")
             assert (await node.read_status()).get("abandoned")
 
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.parametrize("is_recovered", [True, False])
+def test_sealed_nodes_that_wake_use_auto_unseal_unless_a_member_was_recovered(
+    is_recovered: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    provider_keys: list[str] = []
+
+    async def unseal(manager: ProviderManager, wanted: Callable[[], bool]) -> None:
+        if provider_keys and wanted():
+            await manager._seal.unseal(provider_keys[0])
+
+    async def scenario(world: MemberWorld) -> None:
+        for _ in range(2):
+            await add_voter(world)
+        survivor, *lost = world.members
+        for node in lost:
+            node.settings["seal"] = SealSettings(quorum_loss_grace=GRACE_S, on_quorum_return="auto")
+            await node.stop()
+            await node.start()
+        await asyncio.sleep(REACH_S)
+        with world.paused(lost):
+            world.streams.isolate(survivor.name)
+            if is_recovered:
+                await survivor.recover()
+                await survivor.start()
+                await world.admit(survivor)
+            await asyncio.sleep(GRACE_S + 1)
+            provider_keys.extend(survivor.shares)
+        await asyncio.sleep(2)  # the nodes elect a leader before they reach the third
+        if is_recovered:
+            world.streams.isolate()
+        await asyncio.sleep(GRACE_S)
+        for node in lost:
+            status = await node.read_status()
+            assert (status["sealed"], bool(status.get("abandoned"))) == (is_recovered, is_recovered)
+        await world.exclude(lost if is_recovered else [survivor])
+
+    monkeypatch.setattr(ProviderManager, "unseal", unseal)
     result = run_scenario(scenario)
     assert not result.violation, result.report()
 

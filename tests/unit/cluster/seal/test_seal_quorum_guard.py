@@ -220,7 +220,6 @@ async def test_recovery_after_a_lost_quorum_abandons_the_sealed_node() -> None:
 
 def lose_and_regain_quorum(rig: Rig) -> None:
     """Leave the node sealed, with a leader, and without an answer from one member."""
-    assert not rig.guard.poll_quorum_return()
     rig.passes(GRACE_S + 1, contact=False)
     rig.consensus.has_met_members = False
     assert not rig.guard.poll_quorum_return()
@@ -242,6 +241,20 @@ async def test_auto_unseal_waits_until_all_members_answer_or_have_had_the_time(
             rig.passes(waited_s, contact=True)
             assert rig.guard.poll_quorum_return()
             await unsealed(rig.seal, rig.shares)
+
+
+async def test_auto_unseal_waits_again_after_each_pause_of_a_sealed_node() -> None:
+    async with guarded() as rig:
+        rig.seal.seal("an operator sealed it")
+        assert rig.guard.poll_quorum_return()
+        for _ in range(2):
+            rig.consensus.has_met_members = False
+            rig.clock.now_s += GRACE_S + 1
+            assert not rig.guard.poll_quorum_return()
+            rig.passes(2, contact=True)
+            assert not rig.guard.poll_quorum_return()
+            rig.passes(1.1, contact=True)
+            assert rig.guard.poll_quorum_return()
 
 
 async def test_auto_unseal_notices_a_recovery_before_the_next_periodic_check() -> None:
