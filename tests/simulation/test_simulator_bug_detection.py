@@ -26,6 +26,9 @@ from holdfast.server.process.disk import DiskRoom
 SEEDS = 60
 """The number of seeds within which a bug must be detected."""
 
+RARE_SEEDS = 500
+"""The same for the bugs in `RARE`. The rarest is detected by about one seed in a hundred."""
+
 
 @pytest.fixture(autouse=True)
 def quiet() -> Iterator[None]:
@@ -73,7 +76,13 @@ def retried_requests_count_again(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_node_never_seals_itself(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(QuorumWatch, "observe", lambda watch, now_s, age_s, alone=False: WatchResult.HOLD)
+    observe = QuorumWatch.observe
+
+    def hold(watch: QuorumWatch, now_s: float, age_s: float, **facts: bool) -> WatchResult:
+        observe(watch, now_s, age_s, **facts)  # the simulation unseals only a node whose watch is armed
+        return WatchResult.HOLD
+
+    patch.setattr(QuorumWatch, "observe", hold)
 
 
 def what_waited_in_a_socket_counts_as_contact(patch: pytest.MonkeyPatch) -> None:
@@ -125,7 +134,7 @@ def copies_of_the_state_stay(patch: pytest.MonkeyPatch) -> None:
 
 SEEN_BY = {
     a_leader_stores_without_room: 4, reads_before_the_terms_own_entry: 27,
-    what_waited_in_a_socket_counts_as_contact: 22, a_node_gives_the_answer_that_it_was_auditing_when_it_was_sealed: 16,
+    what_waited_in_a_socket_counts_as_contact: 96, a_node_gives_the_answer_that_it_was_auditing_when_it_was_sealed: 16,
     a_retry_is_taken_however_late_it_comes: 9, a_sync_counts_for_what_came_after_it: 7, reads_need_no_quorum: 7,
     a_suspended_client_sends_a_write_again_that_is_forgotten: 5, copies_of_the_state_stay: 4,
     a_failed_sync_is_ignored: 1, votes_for_older_logs: 1,
@@ -137,7 +146,7 @@ COMMON = [
     a_node_never_seals_itself, a_suspended_client_uses_what_it_read_long_ago, a_leader_stores_without_room,
 ]  # fmt: skip
 RARE = [fault for fault in SEEN_BY if fault not in COMMON]
-"""Faults that few seeds detect. Which seeds do changes with the product, and the search takes up to a minute each."""
+"""Faults that few seeds detect. Which seeds do changes with the product, and the search can take minutes."""
 
 
 @pytest.mark.timeout(1800)
@@ -148,6 +157,7 @@ def test_simulator_detects_injected_bugs(
 ) -> None:
     broken(monkeypatch)
     with pytest.raises((AssertionError, Fatal)) as seen:  # noqa: PT012 - which seed sees it is open
-        for seed in (SEEN_BY.get(broken, 0), *range(SEEDS)):
+        for seed in (SEEN_BY.get(broken, 0), *range(RARE_SEEDS if broken in RARE else SEEDS)):
             run_seed(seed)
+    assert not isinstance(seen.value.__cause__, TypeError | AttributeError), "the patch no longer fits the product"
     print(str(seen.value).splitlines()[0])
