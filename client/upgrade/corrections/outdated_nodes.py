@@ -1,4 +1,4 @@
-"""Corrections of what a node serves after it returns from an older image, or wakes after a quorum recovery."""
+"""Corrections of what a node serves after it returns from an older image, or wakes from a pause."""
 
 from holdfast.client.upgrade.corrections.declaration import Correction
 
@@ -26,5 +26,16 @@ CORRECTIONS = (
         advisories=("HF-200",),
         wider_access="",
         check="your quorum recovery procedure",
+    ),
+    Correction(
+        feature="Nodes and seals",
+        area="a pause just after a node finds its quorum",
+        change="A node that is paused within a second of its first contact with a quorum serves nothing when it wakes"
+        " until a majority answers, and otherwise seals itself",
+        action="Stop or reconnect a node that has stayed unsealed in isolation",
+        reason="security",
+        advisories=("HF-217",),
+        wider_access="",
+        check="the status of unreachable nodes",
     ),
 )
