@@ -159,7 +159,8 @@ def test_denied_secrets_and_folders_are_named(ui: Ui, api: Api) -> None:
 
     ui.open("/secrets/whole/part/?view=delete", token=token)
     ui.click("Preview")
-    ui.click("Delete 2 secrets")
+    ui.expect_text("2 denied, 1 to delete, 1 skipped")
+    ui.click("Delete 1 secret")
     ui.expect_text("2 denied, 1 deleted, 1 skipped")
 
 
