@@ -7,7 +7,7 @@ import pytest
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.processes.interrupted import check_no_orphaned_credentials
-from support.processes.running import Running, eventually
+from support.processes.running import Running
 from support.servers.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
 
 from holdfast.engines.rabbitmq import RabbitmqEngine
@@ -88,5 +88,5 @@ def test_cluster_issues_and_revokes_a_user(running: Running, broker: RabbitMq) -
         issued = client.logical.read("rabbitmq/creds/web")
         name = issued.data["username"]
         assert broker.ask("whoami", name, issued.data["password"])["name"] == name
-        client.logical.write("sys/leases/revoke", {"lease_id": issued.lease_id})
-    eventually(lambda: not broker.users(), "the user is deleted")
+        client.logical.write("sys/leases/revoke", {"lease_id": issued.lease_id, "sync": True})
+    assert not broker.users()

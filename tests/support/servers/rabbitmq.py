@@ -37,7 +37,7 @@ class RabbitMq:
             error.close()
             if error.code == 404:
                 return None
-            raise PermissionError from None
+            raise PermissionError(f"HTTP status {error.code}") from None
 
     def users(self) -> set[str]:
         return {user["name"] for user in self.ask("users")} - {ADMIN}
