@@ -71,7 +71,6 @@ class KeyReceiver:
     first: an unseal method to try before that, or None. It receives a function that returns whether unsealing is still
         wanted.
     lost_quorum: returns whether the node sealed itself on quorum loss.
-    may_unseal: returns False while automatic unsealing must wait. It is polled only while the node wants the key.
     """
 
     def __init__(
@@ -84,7 +83,6 @@ class KeyReceiver:
         ask: bool,
         first: Callable[[Callable[[], bool]], Awaitable[None]] | None = None,
         lost_quorum: Callable[[], bool],
-        may_unseal: Callable[[], bool] = lambda: True,
         runtime: Runtime,
     ) -> None:
         self._seal = seal
@@ -94,7 +92,6 @@ class KeyReceiver:
         self._ask = ask
         self._first = first
         self._lost_quorum = lost_quorum
-        self._may_unseal = may_unseal
         self._runtime = runtime
         self._pending: dict[str, tuple[float, PendingKey]] = {}
         self._tasks = SupervisedTasks()
@@ -141,7 +138,7 @@ class KeyReceiver:
     def _should_unseal(self) -> bool:
         seal = self._seal
         is_wanted = seal.initialized and seal.sealed and (self._lost_quorum() or not seal.was_unsealed)
-        return is_wanted and self._may_unseal() and self._in_contact and not self._consensus.status().is_abandoned
+        return is_wanted and self._in_contact and not self._consensus.status().is_abandoned
 
     @property
     def _in_contact(self) -> bool:

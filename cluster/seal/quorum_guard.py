@@ -17,8 +17,8 @@ once it has also caught up. A single voter is its own quorum and cannot lose it 
 remains: contact may appear newer than it is by less than one grace period, so a follower that is paused repeatedly
 seals within twice the grace period.
 
-A cluster that stood still was not working. If a node was paused, or has sealed itself here, and learns that the cluster
-was recovered from quorum loss without it in the meantime, it seals and is *abandoned*: only an operator unseals it.
+A node that is stopped, sealed or paused stands still. If it learns that the cluster was recovered from quorum loss
+without it since it last served, it seals and is *abandoned*: only an operator unseals it.
 
 The guard and consensus use CLOCK_BOOTTIME where it exists. CLOCK_MONOTONIC stops while the machine is suspended, so old
 contact would look fresh afterwards. Wall clock steps are ignored, so a faulty time server cannot seal a cluster.
@@ -38,6 +38,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.lineage_guard import ABANDONED_ADVICE
 from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal.key_receiver import CONTACT_S
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.proto.errors import NoLeader
@@ -207,6 +208,7 @@ _FRESH_S_MAX = 0.05
 """How long, in seconds, requests may reuse a check of quorum contact instead of querying consensus again."""
 
 _MEETING_S = Timing().meeting_s
+_MEETING_POLL_S = 0.02
 
 _WAKING = (
     "this node was paused, and serves nothing until it has reached a majority and caught up with a leader: use another"
@@ -281,16 +283,17 @@ class QuorumGuard:
         self.on_waking_change: Callable[[], None] = lambda: None
         """Called when `is_waking` changes while the node is unsealed. Must not block."""
         self._paused_s = 0.0
-        self._still_since_s = math.inf
-        """Since when a pause or a lost quorum has kept this node from serving; infinite if neither does."""
-        self._returned_s: float | None = None
-        """When a sealed node found its quorum after a standstill, and asked all members to answer."""
+        self._still_since_s = -math.inf
+        """Since when this node has been sealed or paused: -inf until it first serves, and inf while it does."""
+        self._interrupted_s = -math.inf
+        """When a check last found a pause or a lost quorum."""
         self._was_sealed = True
 
     def start(self) -> None:
         """Start watching. Call once, after consensus has started and before the node can be unsealed."""
         assert self._unsubscribe is None, "started twice"
         self._was_sealed = self._seal.sealed
+        self._still_since_s = -math.inf if self._was_sealed else math.inf
         self._unsubscribe = self._seal.on_change(self._changed)
         if self._enabled:
             self._watch = QuorumWatch(grace_s=self._grace_s, start_s=self._runtime.monotonic())
@@ -325,7 +328,7 @@ class QuorumGuard:
         if verdict in (WatchResult.WOKE, WatchResult.WOKE_IDLE):
             self._still_since_s = min(self._still_since_s, before_s)
         if verdict is not WatchResult.HOLD:
-            self._returned_s = None
+            self._interrupted_s = now_s
         if now_s - contact.recovery_age_s > self._still_since_s:
             self._abandon()
         if verdict is WatchResult.HOLD:
@@ -375,28 +378,32 @@ class QuorumGuard:
         _log.warning("sealed_on_quorum_loss", cause=verdict.value, grace_s=self._grace_s, contact_age_s=round(age_s, 3))
         self._on_sealed()
 
-    def poll_quorum_return(self) -> bool:
-        """Return whether this sealed node may now use a provider. After a pause or a lost quorum, it must wait.
+    async def meet_members(self) -> bool:
+        """Wait until every member has responded or has had the time, and return whether auto-unseal may proceed.
 
-        The nodes that a recovery has left out can elect a leader before they redial the recovered node. So this waits,
-        like a waking node, for the members that do not answer.
+        The nodes that a recovery has left out can elect a leader, and reach a provider, before they reach the recovered
+        node. Returns False if this node is abandoned, or if it is unsealed, paused or loses its leader meanwhile.
         """
         self.check()  # a provider's response may be read before the timer notices a pause
-        if self._still_since_s == math.inf:
-            return True
-        now_s = self._runtime.monotonic()
-        contact = self._consensus.contact()
-        if now_s - contact.recovery_age_s > self._still_since_s:  # the next `check` would come after the unsealing
-            self._abandon()
-            return False
-        if contact.leader_age_s > _MEETING_S:
-            self._returned_s = None
-            return False
-        if self._returned_s is None:
-            self._returned_s = now_s
+        began_s = now_s = self._runtime.monotonic()
+        has_met = self._has_reached_all_members()
+        if not has_met:
             self._consensus.confirm_contact()
-            return False
-        return contact.has_met_members or now_s - self._returned_s >= _MEETING_S
+        while not has_met and now_s - began_s < _MEETING_S:
+            await asyncio.sleep(_MEETING_POLL_S)
+            self.check()
+            now_s = self._runtime.monotonic()
+            contact = self._consensus.contact()
+            if not self._seal.sealed or self._interrupted_s > began_s or contact.leader_age_s > CONTACT_S:
+                return False
+            has_met = contact.has_met_members or self._has_reached_all_members()
+        if now_s - self._consensus.contact().recovery_age_s > self._still_since_s:
+            self._abandon()  # the next `check` would come after the unsealing
+        return not self._consensus.status().is_abandoned
+
+    def _has_reached_all_members(self) -> bool:
+        """Return whether open sessions show that no member was recovered. After an interruption they may be dead."""
+        return self._interrupted_s == -math.inf and all(peer.connected for peer in self._consensus.status().peers)
 
     def check_awake(self) -> None:
         """Raise NoLeader while this node is outdated, and after a pause until it has its proofs."""
@@ -452,6 +459,7 @@ class QuorumGuard:
         self._was_sealed = status.sealed
         self.is_waking = False
         if status.sealed:
+            self._still_since_s = min(self._still_since_s, self._runtime.monotonic())
             return
         self.lost_quorum = False
         self._still_since_s = math.inf

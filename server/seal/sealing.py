@@ -96,6 +96,7 @@ class Sealing:
             consensus,
             interval_s=settings.check_interval_s,
             runtime=runtime,
+            confirm_unseal=self._guard.meet_members,
             on_unsealed=lambda name, kind: event("unsealed_by_provider", provider=name, provider_type=kind),
         )
         self.root_rotation = RootRotation(
@@ -139,7 +140,6 @@ class Sealing:
             ask=settings.unseals_from_peers,
             first=self.providers.unseal if is_auto else None,
             lost_quorum=lambda: self._guard.lost_quorum,
-            may_unseal=self._guard.poll_quorum_return if is_auto else lambda: True,
             runtime=runtime,
         )
 

@@ -4,19 +4,24 @@ import asyncio
 import os
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Sequence
 from pathlib import Path
 
+import msgspec
 import pytest
 from support.seeds import sample_seeds
-from support.virtual.members_sim import resizing, restores
+from support.virtual.key_services import KeyServices, declare
+from support.virtual.members_sim import resizing, restores, streams
+from support.virtual.members_sim.machine import Machine
 from support.virtual.members_sim.run import run_scenario, run_seed
-from support.virtual.members_sim.world import GRACE_S, REACH_S, MemberWorld
+from support.virtual.members_sim.world import GRACE_S, REACH_S, RECOVERY_S, MemberWorld
 
-from holdfast.cluster.seal.providers.manager import ProviderManager
-from holdfast.server.config import RaftSettings, SealSettings
+from holdfast.cluster.raft.timing import Timing
+from holdfast.cluster.seal.providers.processes import ProviderProcesses
+from holdfast.server.config import RaftSettings
 
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
+KEY_ID = "alias/holdfast"
 
 
 @pytest.mark.parametrize("seed", sample_seeds(range(20), in_ci=4))
@@ -52,43 +57,162 @@ def test_node_that_is_paused_just_after_its_restart_is_abandoned_by_a_recovery()
     assert not result.violation, result.report()
 
 
-@pytest.mark.parametrize("is_recovered", [True, False])
-def test_sealed_nodes_that_wake_use_auto_unseal_unless_a_member_was_recovered(
-    is_recovered: bool, monkeypatch: pytest.MonkeyPatch
+@pytest.fixture
+def services(monkeypatch: pytest.MonkeyPatch) -> KeyServices:
+    services = KeyServices()
+    monkeypatch.setattr(ProviderProcesses, "run", services.run)
+    return services
+
+
+async def grow_with_auto_unseal(world: MemberWorld) -> None:
+    """Grow the cluster to three voters, which unseal themselves with the key `KEY_ID`."""
+    seal = declare("awskms", {"key_id": KEY_ID})
+    for node in world.clusters:
+        node.settings["seal"] = msgspec.structs.replace(seal, seal_on_quorum_loss=True, quorum_loss_grace=GRACE_S)
+    await resizing.restart(world, world.members[0])
+    for _ in range(2):
+        await add_voter(world)
+    await asyncio.sleep(REACH_S)
+
+
+async def restart_sealed(nodes: Sequence[Machine]) -> None:
+    for node in nodes:
+        await node.stop()
+    for node in nodes:
+        await node.start()
+
+
+async def recover_apart(world: MemberWorld, survivor: Machine) -> None:
+    world.streams.isolate(survivor.name)
+    await survivor.recover()
+    await survivor.start()
+    await world.admit(survivor)
+
+
+async def check_abandoned(world: MemberWorld, lost: Sequence[Machine]) -> None:
+    await asyncio.sleep(GRACE_S)
+    for node in lost:
+        status = await node.read_status()
+        assert (status["sealed"], status.get("abandoned")) == (True, True)
+    await world.exclude(lost)
+
+
+@pytest.mark.usefixtures("services")
+@pytest.mark.parametrize("seals_on_quorum_loss", [True, False])
+def test_restarted_nodes_that_elect_a_leader_before_they_meet_a_recovery_stay_sealed(
+    seals_on_quorum_loss: bool,
 ) -> None:
-    provider_keys: list[str] = []
-
-    async def unseal(manager: ProviderManager, wanted: Callable[[], bool]) -> None:
-        if provider_keys and wanted():
-            await manager._seal.unseal(provider_keys[0])
-
     async def scenario(world: MemberWorld) -> None:
-        for _ in range(2):
-            await add_voter(world)
+        await grow_with_auto_unseal(world)
         survivor, *lost = world.members
         for node in lost:
-            node.settings["seal"] = SealSettings(quorum_loss_grace=GRACE_S, on_quorum_return="auto")
             await node.stop()
-            await node.start()
+            seal = node.settings["seal"]
+            node.settings["seal"] = msgspec.structs.replace(seal, seal_on_quorum_loss=seals_on_quorum_loss)
+        await recover_apart(world, survivor)
+        await restart_sealed(lost)
+        await asyncio.sleep(2)
+        assert (await lost[0].read_status())["leader_id"]
+        world.streams.isolate()
+        await check_abandoned(world, lost)
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+def test_sealed_nodes_that_reach_their_provider_before_the_recovered_node_stay_sealed(services: KeyServices) -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        survivor, *lost = world.members
+        services.disabled.add(KEY_ID)
+        await restart_sealed(lost)
+        await asyncio.sleep(REACH_S)
+        await recover_apart(world, survivor)
+        await asyncio.sleep(2 * GRACE_S)
+        services.disabled.clear()
+        unwraps = services.unwraps
+        assert await world.wait_until(lambda: services.unwraps > unwraps, RECOVERY_S)
+        world.streams.isolate()
+        await check_abandoned(world, lost)
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.parametrize("is_recovered", [True, False])
+def test_sealed_nodes_that_wake_use_auto_unseal_unless_a_member_was_recovered(
+    is_recovered: bool, services: KeyServices
+) -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        survivor, *lost = world.members
+        services.disabled.add(KEY_ID)
+        await restart_sealed(lost)
         await asyncio.sleep(REACH_S)
         with world.paused(lost):
             world.streams.isolate(survivor.name)
             if is_recovered:
-                await survivor.recover()
-                await survivor.start()
-                await world.admit(survivor)
+                await recover_apart(world, survivor)
             await asyncio.sleep(GRACE_S + 1)
-            provider_keys.extend(survivor.shares)
+            services.disabled.clear()
         await asyncio.sleep(2)  # the nodes elect a leader before they reach the third
         if is_recovered:
             world.streams.isolate()
-        await asyncio.sleep(GRACE_S)
-        for node in lost:
-            status = await node.read_status()
-            assert (status["sealed"], bool(status.get("abandoned"))) == (is_recovered, is_recovered)
-        await world.exclude(lost if is_recovered else [survivor])
+            await check_abandoned(world, lost)
+        else:
+            await asyncio.sleep(GRACE_S)
+            assert all(node.unsealed for node in lost)
+            await world.exclude([survivor])
 
-    monkeypatch.setattr(ProviderManager, "unseal", unseal)
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.usefixtures("services")
+def test_node_that_rejoins_a_recovered_cluster_uses_auto_unseal() -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        survivor, *lost = world.members
+        await world.exclude(lost)
+        await survivor.recover()
+        await survivor.start()
+        await world.check_serving([survivor])
+        await lost[0].wipe()
+        await lost[0].start()
+        address = f"{lost[0]}:8200"
+        await world.change_members(
+            "join", {"node_id": lost[0].name, "cluster_address": address, "api_address": address}
+        )
+        await world.check_serving(lost[:1])
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.parametrize("latency_s", [0.001, 0.035])
+def test_auto_unseal_after_a_restart_waits_only_for_a_member_that_is_down(
+    latency_s: float, services: KeyServices, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def check_wait(world: MemberWorld, nodes: Sequence[Machine], wait_s: float) -> None:
+        unwraps = services.unwraps
+        await restart_sealed(nodes)
+        for _ in range(1000):  # `wait_until` is too coarse
+            if services.unwraps >= unwraps + len(nodes):
+                break
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(wait_s + 0.05)
+        assert all(node.unsealed for node in nodes)
+        await world.check_serving(nodes)
+
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        monkeypatch.setattr(streams, "LATENCY_S", latency_s)
+        for node in world.members:
+            await check_wait(world, [node], 0)
+        await check_wait(world, world.members, 0)
+        await world.exclude(world.members[:1])
+        await check_wait(world, world.members, Timing().meeting_s)
+
     result = run_scenario(scenario)
     assert not result.violation, result.report()
 

@@ -9,7 +9,7 @@ changes are logged.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -45,6 +45,7 @@ class ProviderManager:
     """Runs auto-unseal and the periodic provider checks.
 
     interval_s: the time between checks, with 25% jitter.
+    confirm_unseal: returns whether the root key that a provider has just decrypted may unseal the node.
     on_unsealed: called with the name and type of the provider that unsealed the node. Must not block.
     """
 
@@ -56,6 +57,7 @@ class ProviderManager:
         *,
         interval_s: float,
         runtime: Runtime,
+        confirm_unseal: Callable[[], Awaitable[bool]],
         on_unsealed: Callable[[str, str], None],
     ) -> None:
         self._wraps = wraps
@@ -63,6 +65,7 @@ class ProviderManager:
         self._consensus = consensus
         self._interval_s = interval_s
         self._runtime = runtime
+        self._confirm_unseal = confirm_unseal
         self._on_unsealed = on_unsealed
         self._table = HealthTable()
         self.differences: dict[str, Difference] = {}
@@ -127,7 +130,7 @@ class ProviderManager:
             began_s = self._runtime.monotonic()
             try:
                 root_key = await self._wraps.recover(record)
-                if not wanted():
+                if not (wanted() and await self._confirm_unseal()):
                     return
                 await self._seal.unseal_with_root_key(root_key)
             except ProviderError as error:

@@ -29,6 +29,8 @@ class KeyServices:
         """The keys and locations that are gone. `VALUE@NODE` is gone for one node."""
         self.versions = [1]
         self.reports_versions = True
+        self.unwraps = 0
+        """How many times a service has returned a plaintext."""
 
     async def run(self, order: ProviderRequest) -> bytes:
         if any({value, f"{value}@{CLUSTER_NAME.get()}"} & self.disabled for value in order.parameters.values()):
@@ -40,6 +42,7 @@ class KeyServices:
         if used_key != key or version not in self.versions:
             raise ProviderError(Health.WRONG_KEY, "it needs another key")
         if order.operation == "unwrap":
+            self.unwraps += 1
             return plaintext
         return b"" if self.reports_versions and version == self.versions[-1] else OUTDATED
 

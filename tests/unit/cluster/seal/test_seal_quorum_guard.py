@@ -218,14 +218,24 @@ async def test_recovery_after_a_lost_quorum_abandons_the_sealed_node() -> None:
         assert (rig.consensus.is_abandoned, rig.sealings) == (True, 1)
 
 
-def lose_and_regain_quorum(rig: Rig) -> None:
-    """Leave the node sealed, with a leader, and without an answer from one member."""
+async def test_recovery_abandons_a_sealed_node_only_if_it_has_not_served_since() -> None:
+    async with guarded() as rig:
+        rig.seal.seal("an operator sealed it")
+        rig.consensus.recovery_age_s = 5
+        rig.passes(1, contact=True)
+        assert not rig.consensus.is_abandoned
+        rig.passes(10, contact=True)
+        assert rig.consensus.is_abandoned
+
+
+async def begin_meeting(rig: Rig) -> asyncio.Task[bool]:
+    """Leave the node sealed, with a leader, and waiting for one member."""
     rig.passes(GRACE_S + 1, contact=False)
+    rig.passes(1, contact=True)
     rig.consensus.has_met_members = False
-    assert not rig.guard.poll_quorum_return()
-    rig.passes(10, contact=False)
-    rig.passes(0.1, contact=True)
-    assert not rig.guard.poll_quorum_return()
+    meeting = asyncio.create_task(rig.guard.meet_members())
+    await asyncio.sleep(0)
+    return meeting
 
 
 @pytest.mark.parametrize(("waited_s", "has_met_members"), [(0.1, True), (2.1, False)])
@@ -234,35 +244,43 @@ async def test_auto_unseal_waits_until_all_members_answer_or_have_had_the_time(
 ) -> None:
     async with guarded() as rig:
         for _ in range(2):
-            lose_and_regain_quorum(rig)
+            meeting = await begin_meeting(rig)
             rig.passes(1, contact=True)
-            assert not rig.guard.poll_quorum_return()
+            await asyncio.sleep(0.05)
+            assert not meeting.done()
             rig.consensus.has_met_members = has_met_members
             rig.passes(waited_s, contact=True)
-            assert rig.guard.poll_quorum_return()
+            assert await meeting
             await unsealed(rig.seal, rig.shares)
 
 
-async def test_auto_unseal_waits_again_after_each_pause_of_a_sealed_node() -> None:
+async def test_pause_does_not_count_as_time_for_the_members_to_answer() -> None:
     async with guarded() as rig:
-        rig.seal.seal("an operator sealed it")
-        assert rig.guard.poll_quorum_return()
-        for _ in range(2):
-            rig.consensus.has_met_members = False
-            rig.clock.now_s += GRACE_S + 1
-            assert not rig.guard.poll_quorum_return()
-            rig.passes(2, contact=True)
-            assert not rig.guard.poll_quorum_return()
-            rig.passes(1.1, contact=True)
-            assert rig.guard.poll_quorum_return()
+        meeting = await begin_meeting(rig)
+        rig.clock.now_s += GRACE_S + 1
+        assert not await meeting
+
+
+async def test_auto_unseal_gives_up_if_the_leader_is_lost_while_it_waits() -> None:
+    async with guarded() as rig:
+        meeting = await begin_meeting(rig)
+        rig.passes(4, contact=False)
+        assert not await meeting
+
+
+async def test_auto_unseal_gives_up_if_an_operator_unseals_while_it_waits() -> None:
+    async with guarded() as rig:
+        meeting = await begin_meeting(rig)
+        await unsealed(rig.seal, rig.shares)
+        assert not await meeting
 
 
 async def test_auto_unseal_notices_a_recovery_before_the_next_periodic_check() -> None:
     async with guarded() as rig:
-        lose_and_regain_quorum(rig)
+        meeting = await begin_meeting(rig)
         rig.passes(5, contact=True)
         rig.consensus.recovery_age_s = 10
-        assert not rig.guard.poll_quorum_return()
+        assert not await meeting
         assert rig.consensus.is_abandoned
 
 

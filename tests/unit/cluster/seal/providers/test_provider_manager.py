@@ -60,6 +60,7 @@ class Rig:
             self.consensus,
             interval_s=interval_s,
             runtime=self.runtime,
+            confirm_unseal=lambda: asyncio.sleep(0, True),
             on_unsealed=lambda name, kind: self.unsealed.append((name, kind)),
         )
         self.keeper.start()
