@@ -41,6 +41,7 @@ async def find_people(txn: Transaction, top: Scope, person: str) -> list[Match]:
     """Return the matching entities of a namespace and its descendants. Raises InvalidArgument for a blank name.
 
     An ID matches alone, because anyone may claim another's ID as their name. Other names match whole, in any case.
+    Raises BadRecord if a search by name meets an unreadable entity, and TornRead if that was repaired meanwhile.
     """
     wanted = person.strip()
     if not wanted:
@@ -59,6 +60,8 @@ async def find_people(txn: Transaction, top: Scope, person: str) -> list[Match]:
                 matches.append(Match(scope, entity, matched_by))
     if scanner.unreadable:
         record = await txn.get(scanner.last_unreadable)  # so that the report can name it
+        if record is None or _is_readable(record):  # repaired since the scan, whose reads are not checked
+            raise TornRead
         raise BadRecord("an entity cannot be read, and may have this name too: give the person's entity ID", record)
     return sorted(matches, key=lambda match: (match.scope.path, match.entity.created))
 
@@ -117,6 +120,14 @@ async def find_entity_ids(txn: Transaction, scope: Scope, entity_id: str) -> fro
         return frozenset({entity_id})
     aliases = _alias_keys(entity)
     return frozenset({entity.id, *entity.merged, *(one.id for one in provisional if aliases & _alias_keys(one))})
+
+
+def _is_readable(record: bytes) -> bool:
+    try:
+        _decode_entity(record)
+    except BadRecord:
+        return False
+    return True
 
 
 def _alias_keys(entity: Entity) -> set[tuple[str, str, str]]:

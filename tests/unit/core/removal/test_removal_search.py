@@ -5,8 +5,13 @@ from typing import Any
 import pytest
 from support.node.removals import REMOVAL, Company
 
+from holdfast.core.identity import identity_prefix
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.removal import people
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from holdfast.core.removal.scanning import Scanner
+from holdfast.proto.errors import FailedPrecondition, Inconsistent, InvalidArgument, NotFound, PermissionDenied
+from holdfast.storage.inconsistency import Inconsistency
+from holdfast.storage.transaction import Transaction
 
 ROUTES = ("search", "preview", "start")
 
@@ -185,3 +190,50 @@ async def test_administrator_of_a_namespace_reaches_only_it_and_its_children() -
     assert (await company.remove("ann", token=boss, namespace="team/web"))["revoked"]["tokens"] == 1
     valid = {name: await company.accepts(login["client_token"], namespace=name) for name, login in logins.items()}
     assert valid == {"": True, "team/web": False, "team2": True}
+
+
+async def replace_record(company: Company, path: str, record: bytes | None) -> bytes | None:
+    """Write or delete a stored record, and return the previous one."""
+    txn = Transaction(company.node.consensus, company.node.barrier)
+    previous = await txn.get(path)
+    if record is None:
+        txn.delete(path)
+    else:
+        txn.put(path, record)
+    await company.node.consensus.propose(txn.batch(), timeout_s=1)
+    return previous
+
+
+def record_reports(company: Company, monkeypatch: pytest.MonkeyPatch) -> list[Inconsistency]:
+    reports: list[Inconsistency] = []
+    monkeypatch.setitem(vars(company.node.runtime), "on_inconsistent", reports.append)
+    return reports
+
+
+async def test_search_reports_a_damaged_entity(monkeypatch: pytest.MonkeyPatch) -> None:
+    company = await Company.create()
+    reports = record_reports(company, monkeypatch)
+    path = f"{identity_prefix(ROOT)}/entity/{(await company.hire('bob'))['entity_id']}"
+    await replace_record(company, path, b"damaged")
+    with pytest.raises(Inconsistent, match="entity ID"):
+        await company.send("search", "ann")
+    assert [found.unusable for found in reports] == [path]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_entity_that_is_repaired_during_a_search_is_not_reported(
+    is_deleted: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    company = await Company.create()
+    ann = (await company.hire("ann"))["entity_id"]
+    path = f"{identity_prefix(ROOT)}/entity/{(await company.hire('bob'))['entity_id']}"
+    reports = record_reports(company, monkeypatch)
+    intact = await replace_record(company, path, b"damaged")
+
+    async def repair_after_the_page(scanner: Scanner, _records: int) -> None:
+        if scanner.unreadable:
+            await replace_record(company, path, None if is_deleted else intact)
+
+    monkeypatch.setattr(Scanner, "count", repair_after_the_page)
+    assert await matching_ids(company, "ann") == [ann]
+    assert reports == []
