@@ -7,7 +7,7 @@ log from the position at which the copy began.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
@@ -84,8 +84,8 @@ class FullCopy:
         self._index_min = 0
         self._incomplete_ranges: tuple[KeyRange, ...] | None = None
 
-    async def run(self) -> Bookmark:
-        """Copy the key ranges that differ from the primary's.
+    async def run(self, store_peers: Callable[[wire.Peers | None], Awaitable[None]]) -> Bookmark:
+        """Copy the key ranges that differ from the primary's, after passing its paths filters to `store_peers`.
 
         Return the position in the primary's log from which streaming continues. Raises Forked, PrimaryError and the
         errors of `commit`; the next full copy then skips what was already copied.
@@ -97,6 +97,7 @@ class FullCopy:
                 forks.check_copy(self._raft.state, self._following, self._before, self._primary, compared)
                 self._extent, self._timeline = compared.extent, compared.timeline if compared.segment else ()
                 self._top = compared.top
+                await store_peers(compared.peers)
                 await self._take_keyring(compared)
             if next(self._raft.state.stored_after(after), None) is None:
                 await self._copy(after, b"")  # no local records to compare

@@ -89,6 +89,7 @@ class Progress:
     trouble: the last error; empty after recovery.
     primary_level: the feature level in the primary's latest response.
     primary_fenced: whether the primary says that `stop-writes-after` has stopped it.
+    peers_head: the primary's log index of the `Peers` that last came with the data. Earlier reports are outdated.
     """
 
     state: str = "waiting"
@@ -102,6 +103,7 @@ class Progress:
     trouble: str = ""
     primary_level: int = NEWEST_LEVEL
     primary_fenced: bool = False
+    peers_head: int = 0
 
 
 class Receiver:
@@ -295,7 +297,7 @@ class Receiver:
         await deletions.drop_overwritten(self._raft.state, self._propose)
         _log.info("replication_copies", primary=primary.site.name, node=primary.node)
         copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
-        bookmark = await copying.run()
+        bookmark = await copying.run(self._store_peers)
         if bookmark.whole:
             await self._delete_replaced()
         _log.info("replication_copied", index=bookmark.index, records=self.progress.received)
@@ -333,7 +335,8 @@ class Receiver:
         requested_s = self._runtime.monotonic()
         written_s = requested_s
         self._segment = timelines.open_id(timelines.read(self._raft.state, timelines.RECEIVED_KEY))
-        prefetch = asyncio.ensure_future(self._pull(primary, bookmark, following))
+        peers_revision = 0
+        prefetch = asyncio.ensure_future(self._pull(primary, bookmark, following, peers_revision))
         try:
             while True:
                 pulled = await prefetch
@@ -359,6 +362,9 @@ class Receiver:
                     else:
                         await self._apply_filter_change(primary, bookmark, pulled)
                     return
+                if pulled.peers is not None:
+                    await self._store_peers(pulled.peers)
+                    peers_revision = pulled.peers.revision
                 progress = self.progress
                 progress.state, progress.trouble, progress.heard_s = "following", "", now_s
                 progress.head, progress.primary_level = pulled.head, pulled.at.feature_level
@@ -388,7 +394,7 @@ class Receiver:
                 next_requested_s = now_s
                 if pulled.leads and len(primary.nodes) > 1:
                     primary.turn()  # move the load off the primary's leader
-                prefetch = asyncio.ensure_future(self._pull(primary, moved, following))
+                prefetch = asyncio.ensure_future(self._pull(primary, moved, following, peers_revision))
                 if must_commit:
                     await self.commit(pulled.changes, pulled.at, moved, timeline, top)
                     written_s = now_s
@@ -424,7 +430,9 @@ class Receiver:
         while self._reached < revision:
             await self._advance.wait()
 
-    async def _pull(self, primary: RemotePrimary, bookmark: Bookmark, following: ReplicationState) -> wire.Pulled:
+    async def _pull(
+        self, primary: RemotePrimary, bookmark: Bookmark, following: ReplicationState, peers_revision: int
+    ) -> wire.Pulled:
         request = wire.Pull(
             secondary=following.secondary_id,
             mode=following.mode,
@@ -436,6 +444,7 @@ class Receiver:
             extent=bookmark.extent,
             segment=self._segment,
             top_segment=top_position.stored_segment(self._raft.state),
+            peers_revision=peers_revision,
         )
         return await primary.ask(wire.PULL, request, wire.Pulled, wait_s=WAIT_MS / 1000)
 
@@ -466,6 +475,20 @@ class Receiver:
         await self.commit((), unchanged, replace(bookmark, digest=b""))
 
     # Shared by the copy and the feed
+
+    async def _store_peers(self, peers: wire.Peers | None) -> None:
+        """Store the primary's other secondaries and paths filters, before the data that they came with."""
+        self.progress.peers_head = 0 if peers is None else peers.head
+        replication_state, part = self._state_tracker.current, self._state_tracker.following
+        if peers is None or replication_state is None or part is None:
+            return
+        changed = replace(part, siblings=peers.siblings, invitations=peers.reserved_filters)
+        # Only a report may change the top primary's epoch, because the data must be retained first.
+        if part.mode is Mode.DR and peers.upstream is not None and peers.upstream.epoch.id == part.shared_epochs[-1].id:
+            changed = replace(changed, upstream=peers.upstream)
+        if changed != part:
+            stored = Put(REPLICATION_STATE_KEY, encode(replication_state.with_following(changed)))
+            await self._propose(Batch(puts=(stored,)))
 
     async def commit(
         self,

@@ -148,6 +148,7 @@ class Source:
         top = top_position.current(self._raft.state, self._state_tracker.current)
         if top is not None and request.top_segment in (None, top.segment.id):
             top = replace(top, earlier=None)
+        lacks_peers = request.peers_revision not in (None, self._state_tracker.revision)
         return self._sent(
             wire.Pulled(
                 changes=() if part is None else part.changes,
@@ -161,7 +162,18 @@ class Source:
                 segment=segment,
                 timeline=self._timeline_writer.timeline if segment and request.segment not in (None, segment) else (),
                 top=top,
+                peers=self._peers(request.secondary, caller) if lacks_peers else None,
             )
+        )
+
+    def _peers(self, name: str, caller: str) -> wire.Peers:
+        replication_state, _ = self.require_secondary(name, caller)
+        return wire.Peers(
+            revision=self._state_tracker.revision,
+            head=self._head,
+            siblings=replication_state.siblings_of(name),
+            reserved_filters=reserve_filters(replication_state.invitations),
+            upstream=replication_state.upstream,
         )
 
     def _filter_change(self, request: wire.Pull, caller: str, extent: Extent) -> wire.FilterChange | None:
@@ -231,6 +243,7 @@ class Source:
                 segment=self._timeline_writer.current_id,
                 timeline=self._timeline_writer.timeline,
                 top=top_position.current(self._raft.state, self._state_tracker.current),
+                peers=None if request.index else self._peers(request.secondary, caller),
             )
         )
 

@@ -206,6 +206,7 @@ class Transitions(Secondaries):
                     divergence = self._divergence(part, known, timeline)
                     await self._retain_before_following(part, wanted, divergence)
                     shared, check_data = divergence.shared, None
+                    wanted = replace(wanted, invitations=_carry_filters(part, siblings))
             if check_data is None and not keys_differ:
                 return await self._follow(wanted, Batch(), shared)
             # A write between the scan and the batch would be undone, or remain under keys that nobody has any more.
@@ -522,6 +523,7 @@ class Transitions(Secondaries):
             secondaries=part.own_replicas() if mode is Mode.PERFORMANCE else (),
             announce_to=part.announce_to if mode is Mode.PERFORMANCE else (),
             siblings=siblings,
+            invitations=_carry_filters(part, siblings),
             stop_writes_after_s=part.stop_writes_after_s,
             upstream=part.upstream,
         )
@@ -548,6 +550,7 @@ class Transitions(Secondaries):
             secondary_id=pending.secondary_id,
             mode=pending.mode,
             siblings=part.siblings,
+            invitations=part.invitations,
             upstream=part.upstream,
         )
         await self._retain_before_following(part, wanted, pending.divergence)
@@ -640,10 +643,10 @@ class Transitions(Secondaries):
             or part.primary.cluster_id != report.site.cluster_id
         ):
             return
-        changed = replace(
-            part, primary=report.site, stop_writes_after_s=report.stop_writes_after_s, siblings=report.siblings
-        )
-        changed = replace(changed, invitations=report.reserved_filters)
+        changed = replace(part, primary=report.site, stop_writes_after_s=report.stop_writes_after_s)
+        has_current_peers = report.head >= self._receiver.progress.peers_head
+        if has_current_peers:
+            changed = replace(changed, siblings=report.siblings, invitations=report.reserved_filters)
         if part.mode is Mode.DR:
             if report.upstream is not None and part.shared_epochs[-1].id != report.upstream.epoch.id:
                 # The primary now follows a promoted cluster, and the next copy brings that cluster's shared data.
@@ -651,7 +654,9 @@ class Transitions(Secondaries):
                 await self._retain(part.shared_epochs[-1], fork, FIRST_KEYS[Mode.PERFORMANCE], None)
                 if self._state_tracker.current != replication_state:
                     return
-            changed = replace(changed, upstream=report.upstream)
+                changed = replace(changed, upstream=report.upstream)
+            elif has_current_peers:
+                changed = replace(changed, upstream=report.upstream)
         if epochs.compare(part.epochs, report.epochs) is EpochRelation.NEWER:
             changed = replace(changed, epochs=report.epochs)
         if changed != part:
@@ -692,6 +697,16 @@ def _with_replicas(following: ReplicationState, before: ReplicationState) -> Rep
         announce_to=tuple(entry.id for entry in replicas if entry.id in before.announce_to),
         upstream=following,
     )
+
+
+def _carry_filters(part: ReplicationState, siblings: Sequence[Secondary]) -> tuple[Invitation, ...]:
+    """Return the paths filters that a cluster keeps until its new primary sends its own, in case that one is lost.
+
+    siblings: the new primary's other secondaries, whose filters are known already.
+    """
+    known = {entry.id for entry in siblings if entry.mode is Mode.PERFORMANCE}
+    holders: tuple[Secondary | Invitation, ...] = (*part.invitations, *part.siblings, *part.secondaries)
+    return reserve_filters(entry for entry in holders if entry.id not in known)
 
 
 def _old_primary_as_secondary(site: Site, now_ms: int, mode: Mode) -> Secondary:

@@ -83,6 +83,22 @@ class Pull(SecondaryRequest, frozen=True):
     """The ID of the last segment of the primary's timeline that the secondary stores; None from 0.3.0."""
     top_segment: str | None = None
     """The same for the top primary's timeline, if the primary is a performance secondary."""
+    peers_revision: Count | None = None
+    """The revision of the last `Peers` in this stream; 0 at its start, and None up to release 0.8.0."""
+
+
+class Peers(msgspec.Struct, frozen=True, kw_only=True):
+    """The other secondaries and the paths filters, which a promotion takes over. The fields are as in Reported.
+
+    They accompany the data, so that no secondary is up to date without the filters.
+    """
+
+    revision: Count
+    """The revision of the primary's replication state."""
+    head: Count
+    siblings: tuple[Secondary, ...]
+    reserved_filters: tuple[Invitation, ...]
+    upstream: ReplicationState | None
 
 
 class FilterChange(msgspec.Struct, frozen=True):
@@ -122,6 +138,8 @@ class Pulled(msgspec.Struct, frozen=True):
     """The primary's timeline, if the request names another segment than the current one."""
     top: TopPosition | None = None
     """The node's position if it is a performance secondary, without the earlier segments if the secondary has them."""
+    peers: Peers | None = None
+    """Set if the request names another revision of them than the current one."""
 
 
 class Compare(SecondaryRequest, frozen=True):
@@ -164,6 +182,8 @@ class Compared(msgspec.Struct, frozen=True):
     """As in Pulled."""
     timeline: Timeline = ()
     top: TopPosition | None = None
+    peers: Peers | None = None
+    """Set in the first response of a copy, after release 0.8.0."""
 
 
 class Read(SecondaryRequest, frozen=True):

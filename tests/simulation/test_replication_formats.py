@@ -34,10 +34,10 @@ sys.stdout.buffer.write(msgspec.msgpack.encode([reencode(*sample) for sample in 
 IGNORED_FIELDS = {
     "Bookmark": {"copied_at", "forked", "traced"},
     "Compare": {"mode"},
-    "Compared": {"segment", "timeline", "top"},
+    "Compared": {"peers", "segment", "timeline", "top"},
     "Promotion": {"shared_after"},
-    "Pull": {"mode", "segment", "top_segment"},
-    "Pulled": {"segment", "timeline", "top"},
+    "Pull": {"mode", "peers_revision", "segment", "top_segment"},
+    "Pulled": {"peers", "segment", "timeline", "top"},
     "Read": {"mode"},
     "Report": {"audited", "unreachable"},
     "Reported": {"audited", "fenced"},
