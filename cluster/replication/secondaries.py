@@ -166,10 +166,6 @@ class Secondaries(ReplicationStateWriter):
             replace(replication_state, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
         )
 
-    def check_owns_filters(self) -> None:
-        """Raise FailedPrecondition unless this cluster is the primary that decides the paths filters."""
-        self._primary(Mode.PERFORMANCE)
-
     async def filter(self, name: str, wanted: Filter) -> None:
         """Set the filter of a performance secondary or of its unused token. The secondary applies it after its next
         pull.

@@ -10,7 +10,15 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, ReplicationState, encode
+from holdfast.cluster.replication.records import (
+    REPLICATION_STATE_KEY,
+    Filter,
+    Invitation,
+    Mode,
+    ReplicationState,
+    Secondary,
+    encode,
+)
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.core.background.mount_index import MountIndex, Tables
@@ -37,6 +45,10 @@ from holdfast.storage.transaction import Transaction
 
 EVERY_S = 2.0
 
+_NOT_THE_PRIMARY = (
+    "this cluster is not a primary for performance replication, so it does not manage paths filters: send the request"
+    " to the primary"
+)
 _SOURCE_WITHHELD = (
     "a replication filter withholds the source mount from a secondary that receives the destination mount: choose"
     " another destination, or change the filter"
@@ -75,12 +87,13 @@ class PathFilters:
         """Exclude these mounts and namespaces from replication to a secondary or, with `allow`, exclude all others.
 
         Raises InvalidArgument for a path that is neither a mount nor a namespace, unless the filter already denies it.
-        Raises FailedPrecondition unless this cluster is the primary, and NotFound for an unknown ID.
+        Raises NotFound for an unknown ID, and FailedPrecondition for a known one at a secondary.
         """
         await reevaluate(self._replication.state_tracker, lambda: self._set(name, paths, allow=allow))
 
     async def _set(self, name: str, paths: Sequence[str], *, allow: bool) -> None:
-        self._replication.transitions.check_owns_filters()  # NotFound would suggest that the secondary is gone
+        if self._replication.state_tracker.secondary and _knows_id(self._replication.state_tracker.current, name):
+            raise FailedPrecondition(_NOT_THE_PRIMARY)  # NotFound would suggest that the filter is gone
         old, revision = self._filter_of(name), self._replication.state_tracker.revision
         layout = await self._layout()
         targets = {target.path: target for target in layout.targets}
@@ -200,9 +213,16 @@ class PathFilters:
 
     def _filter_of(self, name: str) -> Filter:
         stored = self._replication.transitions.filter_of(name)
-        if stored is None:
-            raise NotFound("no performance secondary has this ID: see `holdfast operator replication status`")
-        return stored
+        if stored is not None:
+            return stored
+        if self._replication.state_tracker.current is None:
+            raise NotFound(
+                "no performance secondary has this ID, because replication is not enabled on this cluster: send the"
+                " request to the primary, or run `holdfast operator replication enable-primary`"
+            )
+        if self._replication.state_tracker.secondary:
+            raise NotFound(_NOT_THE_PRIMARY)
+        raise NotFound("no performance secondary has this ID: see `holdfast operator replication status`")
 
     def _has_applied(self, name: str, layout: Layout) -> bool:
         replication_state, heard = self._replication.state_tracker.current, self._replication.source.heard.get(name)
@@ -263,6 +283,16 @@ class _Overlay:
 
     async def get(self, key: bytes) -> Record | None:
         return self._written[key] if key in self._written else await self._get(key)
+
+
+def _knows_id(part: ReplicationState | None, name: str) -> bool:
+    """Return whether a secondary knows of a performance secondary, itself included, or of a filter with this ID."""
+    if part is None:
+        return False
+    holders: tuple[Secondary | Invitation, ...] = (*part.secondaries, *part.siblings, *part.invitations)
+    ids = {holder.id for holder in holders if holder.mode is Mode.PERFORMANCE}
+    is_own_id = part.mode is Mode.PERFORMANCE and part.secondary_id == name
+    return name in ids or is_own_id or _knows_id(part.upstream, name)
 
 
 def _check_unchanged(chosen: Filter, before: Layout, after: Layout) -> None:
