@@ -17,10 +17,10 @@ CORRECTIONS = (
     ),
     Correction(
         feature="Nodes and seals",
-        area="a quorum recovery during a pause",
-        change="A node that was paused, or had sealed itself for lack of a quorum, while its cluster was recovered"
-        " without it is sealed when it meets the recovered node, and does not unseal itself. After a pause, a node"
-        " waits up to 3 s for members that do not answer",
+        area="nodes that a quorum recovery left out",
+        change="A node that was paused, stopped or sealed while its cluster was recovered without it stays sealed once"
+        " it meets the recovered node. After a pause, and before auto-unseal, a node waits up to 3 s for members that"
+        " do not answer",
         action="If the recovery was a mistake, unseal the nodes with the unseal keys",
         reason="security",
         advisories=("HF-200",),
