@@ -19,6 +19,7 @@ from support.virtual.members_sim.world import GRACE_S, REACH_S, RECOVERY_S, Memb
 from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.server.config import RaftSettings
+from holdfast.server.process import identity
 
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 KEY_ID = "alias/holdfast"
@@ -163,6 +164,62 @@ def test_sealed_nodes_that_wake_use_auto_unseal_unless_a_member_was_recovered(
             await asyncio.sleep(GRACE_S)
             assert all(node.unsealed for node in lost)
             await world.exclude([survivor])
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+async def recover_by_mistake(world: MemberWorld) -> Machine:
+    """Recover one member while the others keep serving, and return it."""
+    recovered = world.members[0]
+    await world.exclude([recovered])
+    await world.check_serving(world.members)
+    await recovered.recover()
+    await recovered.start()
+    await asyncio.sleep(REACH_S)
+    await world.check_serving(world.members)
+    return recovered
+
+
+@pytest.mark.usefixtures("services")
+def test_nodes_that_exited_for_a_mistaken_recovery_serve_once_their_marks_are_cleared() -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        recovered = await recover_by_mistake(world)
+        for node in world.members:
+            node.is_healthy = False
+        await restart_sealed(world.members)
+        await asyncio.sleep(REACH_S)
+        await recovered.stop()
+        for node in world.members:
+            marked = identity.read(node.folder)
+            assert marked is not None
+            assert marked.left_behind
+            identity.write(node.folder, msgspec.structs.replace(marked, left_behind=""))
+        await restart_sealed(world.members)
+        await world.check_serving(world.members)
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.usefixtures("services")
+def test_nodes_that_a_mistaken_recovery_abandoned_use_auto_unseal_again_after_an_operator_unseals_them() -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        recovered = await recover_by_mistake(world)
+        world.streams.isolate(recovered.name)
+        await restart_sealed(world.members)
+        await asyncio.sleep(2)  # the nodes elect a leader before they reach the third
+        world.streams.isolate()
+        await asyncio.sleep(GRACE_S)
+        await recovered.stop()
+        for node in world.members:
+            assert (await node.read_status()).get("abandoned")
+            await node.try_to_unseal()
+        await asyncio.sleep(0.1)  # the cleared flag reaches the disk
+        await restart_sealed(world.members)
+        await world.check_serving(world.members)
 
     result = run_scenario(scenario)
     assert not result.violation, result.report()
