@@ -658,7 +658,8 @@ class RaftNode:
                 Diverged(
                     "the cluster was recovered from a lost quorum without this node, which is no longer a"
                     " member. Move its data directory aside, set initial_members: [], start it, and join it"
-                    " as a new node"
+                    " as a new node. If the recovery was a mistake, restart no other node, and see"
+                    " docs/operations/quorum-recovery.md#two-clusters"
                 )
             )
 

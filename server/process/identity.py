@@ -76,8 +76,8 @@ def claim(data_dir: Path, *, node_id: str, cluster_name: str, throwaway: bool = 
         raise ConfigError(
             f"data_dir: the cluster was recovered from a lost quorum without {node_id}, so this node's data is"
             f" no longer part of it. Move {data_dir} away (keep it: it may hold writes that no other node"
-            " has), set initial_members: [], start the node, and join it as a new node:"
-            " docs/operations/quorum-recovery.md"
+            " has), set initial_members: [], start the node, and join it as a new node. If the recovery was a"
+            " mistake, leave the data in place: docs/operations/quorum-recovery.md#two-clusters"
         )
     if stored is not None and stored.throwaway != throwaway:
         was = "a throw-away cluster" if stored.throwaway else "a permanent cluster"

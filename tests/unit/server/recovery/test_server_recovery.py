@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -230,6 +231,17 @@ def test_excluded_node_does_not_restart_and_gives_hint(tmp_path: Path) -> None:
         identity.claim(folder, node_id="node-4", cluster_name="production")
     with pytest.raises(FailedPrecondition, match="removed by an earlier recovery"):
         data_folders.inspect(folder)
+
+
+def test_excluded_node_restarts_after_the_command_in_the_manual(tmp_path: Path) -> None:
+    folder = stopped(tmp_path / "4", "node-4", 1)
+    identity.leave_behind(folder, b"\x01\xfe" * 8)
+    with pytest.raises(ConfigError, match="If the recovery was a mistake"):
+        identity.claim(folder, node_id="node-4", cluster_name="production")
+    page = Path(__file__).parents[4] / "docs/operations/quorum-recovery.md"
+    (command,) = [line for line in page.read_text().splitlines() if identity.FILE in line]
+    subprocess.run(["sh", "-c", command.replace("/var/lib/holdfast", ".")], cwd=folder, check=True)
+    identity.claim(folder, node_id="node-4", cluster_name="production")
 
 
 def test_a_damaged_identity_is_corruption(tmp_path: Path) -> None:
