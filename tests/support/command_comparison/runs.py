@@ -108,8 +108,15 @@ class Product:
         state = {probe: self._probe(Template(probe).substitute(variables)) for probe in kind.probes}
         if kind.end:
             objects.remove(place)
+        if "sys/audit" in kind.probes:
+            self._disable_other_devices()
         text = json.dumps([result.code, result.out, result.err, requests, state])
         return Observation(*json.loads(text.replace(str(self._directory), "ROOT").replace(name, "NAME")))
+
+    def _disable_other_devices(self) -> None:
+        """Disable what an empty `-path` has enabled. With two devices, a response does not wait for this log."""
+        for path in self._probe("sys/audit").keys() - {"requests/"}:
+            self._api.call("DELETE", f"sys/audit/{path}")
 
     def _execute(self, script: str, environment: dict[str, str]) -> CommandResult:
         if self._is_ours and _ONE_COMMAND.fullmatch(script):  # saves the start of a process
