@@ -31,6 +31,7 @@ values:
   default_lease_ttl: 10m
   max_lease_ttl: 2h
   "*max*_ttl*": 7200
+  ttl: 2400  # an issued credential must outlast the test's time limit
   "*ttl": 600
   "*ttl_seconds": 600
   token_period: 900
@@ -79,6 +80,7 @@ changes:
   default_lease_ttl: 20m
   max_lease_ttl: 3h
   "*max*_ttl*": 10800
+  ttl: 3000
   "*ttl": 1200
   "*ttl_seconds": 1200
   token_period: 1800
@@ -150,7 +152,7 @@ resources:
   token:
     setup: {auth/token/roles/$name: {orphan: true}}
     needs: {policies: [two, One]}
-    values: {period: "900", num_uses: 50, wrapping_ttl: null}
+    values: {period: "2700", num_uses: 50, wrapping_ttl: null}
     alternatives: {wrapped: {wrapping_ttl: 1h}}
   token_auth_backend_role:
     values: {token_period: null}
