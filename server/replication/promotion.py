@@ -44,6 +44,10 @@ _SHARED_FENCE = (
 _SETTING_NOT_KEPT = (
     "At feature level 1, a promoted cluster does not keep stop-writes-after: set it again once a secondary follows."
 )
+_FILTER_MAY_BE_LOST = (
+    "The primary is unreachable, so a recent change of a paths filter may be missing here. If you may have narrowed the"
+    " filter of a performance secondary ({}), stop all of its nodes until you have written the filter again."
+)
 _TOKENS_STAY = "The old primary's tokens, leases and local mounts are not replicated to a performance secondary."
 
 _log = structlog.stdlib.get_logger(__name__)
@@ -148,6 +152,8 @@ class Promoter:
         warnings, missing = self._fencing_warnings(), list[str]()
         if self._replication.revocations.is_revoked:
             warnings = [DRILL_WARNING]
+        else:
+            warnings += self._filter_warnings()
         warnings += self._replication.reachability.list_warnings()
         if mode is Mode.PERFORMANCE:
             warnings.append(_TOKENS_STAY)
@@ -169,6 +175,13 @@ class Promoter:
             "wait_seconds": math.ceil(transitions.promotion_wait_s(mode)),
         }
         return report, tuple(warnings)
+
+    def _filter_warnings(self) -> list[str]:
+        following = self._replication.state_tracker.following
+        if following is None or not self._replication.receiver.progress.trouble:
+            return []
+        ids = sorted(sibling.id for sibling in following.siblings if sibling.mode is Mode.PERFORMANCE)
+        return [_FILTER_MAY_BE_LOST.format(", ".join(ids))] if ids else []
 
     def _fencing_warnings(self) -> list[str]:
         tracker = self._replication.state_tracker

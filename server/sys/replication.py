@@ -41,7 +41,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.drill_promotion import DrillPromotion
 from holdfast.server.replication.enrolment import Enrolment, host_and_port
-from holdfast.server.replication.filters import PathFilters
+from holdfast.server.replication.filters import UNREPLICATED_WARNING, PathFilters
 from holdfast.server.replication.following import Follower
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.inheritance import Inheritance
@@ -437,7 +437,9 @@ class ReplicationPaths:
             raise InvalidArgument("mode must be allow or deny", field="mode")
         paths = without_blank(ctx.data["paths"])
         await self._filters.set(ctx.fields["id"], paths, allow=ctx.data["mode"] == "allow")
-        return Response(data=await self._filters.describe(ctx.fields["id"]))
+        fence = self._replication.fence
+        warnings = (UNREPLICATED_WARNING,) if fence.rejects_writes() or fence.may_be_replaced() else ()
+        return Response(data=await self._filters.describe(ctx.fields["id"]), warnings=warnings)
 
     async def _no_filter(self, ctx: ActionContext) -> Response:
         await self._filters.set(ctx.fields["id"], ())

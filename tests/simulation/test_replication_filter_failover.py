@@ -310,3 +310,38 @@ def test_filter_reaches_the_dr_secondary_of_a_performance_secondary_with_the_dat
         await check_new_token_is_filtered(world, berlin)
 
     run(scenario)
+
+
+@pytest.mark.parametrize("fence_s", [0, FENCE_S])
+def test_filter_that_a_promotion_would_lose_has_a_warning(fence_s: int) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await add_filtered_berlin(world)
+        await replicate(world, paris, london, Mode.DR)
+        await world.execute(on_primary(london, Mode.DR, "config", stop_writes_after=fence_s))
+        await asyncio.sleep(3)
+        assert not (await world.execute(Command(london, FILTER_PATH, FILTER))).warnings
+        world.network.cut.add(frozenset(("london", "paris")))
+        await asyncio.sleep(FENCE_S + 30)
+        (warning,) = (await world.execute(Command(london, FILTER_PATH, FILTER))).warnings
+        assert "may not have this filter" in warning
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("mode", Mode)
+def test_dry_run_without_the_primary_names_the_secondaries_whose_filter_may_be_lost(mode: Mode) -> None:
+    async def filter_warnings(world: MistakesWorld) -> list[str]:
+        response = await world.execute(on_secondary(world.paris, "promote", dry_run=True))
+        return [warning for warning in response.warnings if "paths filter" in warning]
+
+    async def scenario(world: MistakesWorld) -> None:
+        await add_filtered_berlin(world)
+        await replicate(world, world.paris, world.london, mode)
+        assert not await filter_warnings(world)
+        crash_cluster(world, world.london)
+        await asyncio.sleep(10)
+        (warning,) = await filter_warnings(world)
+        assert "(berlin)" in warning
+
+    run(scenario)

@@ -30,9 +30,9 @@ CORRECTIONS = (
     Correction(
         feature="Restores and replication",
         area="changing a paths filter at a secondary",
-        change="At a secondary, including a superseded primary, writing or deleting the paths filter of an active"
-        " performance secondary fails with HTTP 400. It used to fail with 404, as if that secondary and its filter did"
-        " not exist. An unknown ID still gets 404",
+        change="At a secondary, including a superseded primary, writing or deleting the paths filter of a known"
+        " ID fails with HTTP 400. It used to fail with 404, as if that secondary and its filter did not exist. An"
+        " unknown ID still gets 404",
         action="Send the request to the primary",
         reason="safety",
         wider_access="",
