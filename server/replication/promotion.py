@@ -108,7 +108,7 @@ class Promoter:
         """Return the warnings for a promotion that outlasts its request."""
         transitions = self._replication.transitions
         warnings = [_IN_PROGRESS.format(math.ceil(transitions.promotion_wait.left_s or 0))]
-        warnings += [DRILL_WARNING] if drill else self._fencing_warnings()
+        warnings += self._takeover_warnings(drill=drill)
         if self._readiness.copied and transitions.may_have_gaps(mode):
             gaps = await find_gaps(self._raft, self._barrier())
             warnings += [gaps.warning()] if gaps.paths else []
@@ -132,7 +132,7 @@ class Promoter:
                 f"this secondary failed its readiness check ({'; '.join(result.problems)}), and after a promotion a"
                 " node would exit on reading a damaged record: promote another secondary, or add force"
             )
-        warnings = [DRILL_WARNING] if drill else self._fencing_warnings()
+        warnings = self._takeover_warnings(drill=drill)
         warnings += self._replication.reachability.list_warnings()
         replication_state = await self._replication.transitions.promote(mode, force=force, drill=drill)
         if replication_state.epoch.promotion is not None and replication_state.epoch.promotion.gaps:
@@ -149,11 +149,7 @@ class Promoter:
         if not self._replication.receiver.progress.trouble:  # otherwise a failover would wait for a lost primary
             await self._replication.reachability.check()
         problems = self._readiness.problems()
-        warnings, missing = self._fencing_warnings(), list[str]()
-        if self._replication.revocations.is_revoked:
-            warnings = [DRILL_WARNING]
-        else:
-            warnings += self._filter_warnings()
+        warnings, missing = self._takeover_warnings(drill=self._replication.revocations.is_revoked), list[str]()
         warnings += self._replication.reachability.list_warnings()
         if mode is Mode.PERFORMANCE:
             warnings.append(_TOKENS_STAY)
@@ -175,6 +171,10 @@ class Promoter:
             "wait_seconds": math.ceil(transitions.promotion_wait_s(mode)),
         }
         return report, tuple(warnings)
+
+    def _takeover_warnings(self, *, drill: bool) -> list[str]:
+        """Return the warnings about the other clusters, which a drill does not affect."""
+        return [DRILL_WARNING] if drill else [*self._fencing_warnings(), *self._filter_warnings()]
 
     def _filter_warnings(self) -> list[str]:
         following = self._replication.state_tracker.following

@@ -345,3 +345,24 @@ def test_dry_run_without_the_primary_names_the_secondaries_whose_filter_may_be_l
         assert "(berlin)" in warning
 
     run(scenario)
+
+
+@pytest.mark.parametrize("mode", Mode)
+@pytest.mark.parametrize("fence_s", [0, 60])
+@pytest.mark.parametrize("primary", ["lost", "running", "demoted"])
+def test_promotion_warns_of_filters_only_if_the_primary_is_lost(mode: Mode, fence_s: int, primary: str) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await add_filtered_berlin(world)
+        await replicate(world, paris, london, mode)
+        await world.execute(on_primary(london, Mode.DR, "config", stop_writes_after=fence_s))
+        await asyncio.sleep(3)
+        if primary == "lost":
+            crash_cluster(world, london)
+        elif primary == "demoted":
+            await world.execute(on_primary(london, mode, "demote"))
+        await asyncio.sleep(10)
+        response = await world.execute(on_secondary(paris, "promote", drill=False, **{"async": True}))
+        assert sum("(berlin)" in warning for warning in response.warnings) == (primary == "lost")
+
+    run(scenario)
