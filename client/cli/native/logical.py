@@ -71,6 +71,6 @@ def _find_kv_path(app: App, client: Client, path: str) -> KvPath | None:
             mount = reader.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
     except HoldfastError:
         return None
-    if mount.get("type") != "kv" or mount["options"].get("version") == "1":
+    if mount.get("type") != "kv" or (mount.get("options") or {}).get("version") == "1":
         return None
     return KvPath(mount["path"], f"{path.strip('/')}/".removeprefix(mount["path"]))

@@ -73,3 +73,11 @@ def test_required_check_and_set_names_the_flag(holdfast: Holdfast, command: str)
     holdfast(f"kv put secret/{command} a=1")
     holdfast(f"kv metadata put -cas-required=true secret/{command}")
     assert "-cas=N" in holdfast(f"kv {command} secret/{command} a=2", code=2)
+
+
+def test_path_without_data_gets_a_hint_on_a_kv_mount_without_options(holdfast: Holdfast) -> None:
+    holdfast("write sys/mounts/cards type=kv")
+    for arguments in (("write", "cards/new", "v=1"), ("read", "cards/missing")):
+        result = holdfast.run(*arguments)
+        assert result.code == 2
+        assert "cards/ is a KV version 2 mount" in result.err
