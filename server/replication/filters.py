@@ -46,8 +46,9 @@ from holdfast.storage.transaction import Transaction
 EVERY_S = 2.0
 
 UNREPLICATED_WARNING = (
-    "A secondary is disconnected or behind, so it may not have this filter. If you promote it, stop all nodes of the"
-    " filtered secondary first, and start them after you have written the filter at the new primary."
+    "A secondary is disconnected or behind, so it may not have this filter. Before you promote a cluster that lacks"
+    " it, stop all nodes of the filtered secondary, and start them after you have written the filter at the new"
+    " primary."
 )
 _NOT_THE_PRIMARY = (
     "this cluster is not a primary for performance replication, so it does not manage paths filters: send the request"

@@ -46,7 +46,8 @@ _SETTING_NOT_KEPT = (
 )
 _FILTER_MAY_BE_LOST = (
     "The primary is unreachable, so a recent change of a paths filter may be missing here. If you may have narrowed the"
-    " filter of a performance secondary ({}), stop all of its nodes until you have written the filter again."
+    " filter of a performance secondary ({}), stop all of its nodes until you have written the filter again. If it has"
+    " already followed this cluster, it may have the excluded secrets: change them."
 )
 _TOKENS_STAY = "The old primary's tokens, leases and local mounts are not replicated to a performance secondary."
 
