@@ -144,6 +144,10 @@ class App(Target):
             case Format.TABLE:
                 click.echo(text())
 
+    def show_data(self, data: object, text: Callable[[], str]) -> None:
+        """Like `show`, but JSON and YAML have the keys `data` and, if the cluster sent any, `warnings`."""
+        self.show({"data": data} | ({"warnings": self.cluster_warnings} if self.cluster_warnings else {}), text)
+
     def show_field(self, fields: Mapping[str, object], name: str) -> None:
         """Print the raw value of one field. A newline follows only on a terminal."""
         if self.follows(Difference.EMPTY_RESULT):
@@ -208,6 +212,8 @@ class App(Target):
         """Print a warning from the cluster. In JSON and YAML it is part of the response instead."""
         if self.format is Format.TABLE:
             self.caution(self.redact(warning))
+        else:
+            self.cluster_warnings.append(self.redact(warning))
 
     def redact(self, warning: str) -> str:
         """Return a cluster's warning without the `secret_keys`, which it may list as unknown parameters."""

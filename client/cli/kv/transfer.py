@@ -92,7 +92,7 @@ def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bo
     )
     if source.endswith("/"):
         app.print_target()
-    app.show({"data": {"preview": preview, "results": results}}, lambda: summary)
+    app.show_data({"preview": preview, "results": results}, lambda: summary)
     if failed := sum(result["status"] == "failed" for result in results):
         raise FailedPrecondition(
             f"{failed} of {len(results)} paths {'would fail' if preview else 'failed'}. Correct the causes, and run the"

@@ -44,19 +44,19 @@ class NativeRaft(Dialect):
         """Remove a member."""
         with self.app.grpc_client() as client:
             index = client.raft.remove_peer(node_id, force=force)
-        self.app.show({"data": {"node_id": node_id, "index": index}}, lambda: f"Removed {node_id} from the cluster.")
+        self.app.show_data({"node_id": node_id, "index": index}, lambda: f"Removed {node_id} from the cluster.")
 
     def show_autopilot_state(self) -> None:
         """Print the health of the members."""
         with self.app.grpc_client() as client:
             cluster = client.raft.autopilot_state()
-        self.app.show({"data": raft_output.state_value(cluster)}, lambda: raft_output.state_text(cluster))
+        self.app.show_data(raft_output.state_value(cluster), lambda: raft_output.state_text(cluster))
 
     def show_autopilot_config(self) -> None:
         """Print the autopilot configuration."""
         with self.app.grpc_client() as client:
             config = client.raft.autopilot_config()
-        self.app.show({"data": raft_output.config_value(config)}, lambda: raft_output.config_text(config))
+        self.app.show_data(raft_output.config_value(config), lambda: raft_output.config_text(config))
 
     def set_autopilot_config(self, settings: Mapping[str, Any]) -> None:
         """Change the settings that are not None. Durations are as the user typed them."""
@@ -66,7 +66,7 @@ class NativeRaft(Dialect):
                 arguments[name] = parse_duration(settings[name], field=f"-{name.replace('_', '-')}")
         with self.app.grpc_client() as client:
             config = client.raft.set_autopilot_config(**arguments)
-        self.app.show({"data": raft_output.config_value(config)}, lambda: raft_output.config_text(config))
+        self.app.show_data(raft_output.config_value(config), lambda: raft_output.config_text(config))
 
     def save_snapshot(self, file: Path, *, force: bool) -> None:
         """Save a snapshot to a file, or to standard output for -."""
@@ -82,7 +82,7 @@ class NativeRaft(Dialect):
             saved = client.snapshots.save(file, replace=force, progress=meter.show)
         meter.end()
         facts = {"file": str(saved.path), "node_id": saved.node_id, **snapshot_facts(saved.info)}
-        self.app.show({"data": facts}, lambda: f"Saved and verified {saved.path}.\n\n{snapshot_text(saved.info)}")
+        self.app.show_data(facts, lambda: f"Saved and verified {saved.path}.\n\n{snapshot_text(saved.info)}")
 
     def restore_snapshot(self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, yes: bool) -> None:
         """Replace the cluster's state with a snapshot."""
@@ -99,7 +99,7 @@ class NativeRaft(Dialect):
                 file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, progress=meter.show
             )
         meter.end()
-        self.app.show({"data": asdict(done) | {"file": str(file)}}, lambda: _outcome(done))
+        self.app.show_data(asdict(done) | {"file": str(file)}, lambda: _outcome(done))
 
 
 def _confirm(app: App, cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:

@@ -67,4 +67,4 @@ def end(app: App, yes: bool) -> None:  # noqa: FBT001
 
 def _show(app: App, data: Mapping[str, Any]) -> None:
     facts = {"Drill": data["drill"]} | ({"Begun By": data["origin"]} if data["drill"] else {})
-    app.show({"data": dict(data)}, lambda: pairs(facts))
+    app.show_data(dict(data), lambda: pairs(facts))

@@ -43,7 +43,7 @@ def list_(app: App, dr_operation_token: str) -> None:
     """
     with app.grpc_client() as client:
         listing = client.logical.read(_PATH, operation_token_parameter(dr_operation_token, required=False)).data or {}
-    app.show({"data": listing}, lambda: _format(listing))
+    app.show_data(listing, lambda: _format(listing))
 
 
 @inconsistency.command(context_settings=SETTINGS)
@@ -122,7 +122,7 @@ def discard(app: App, copy_id: str, dr_operation_token: str, *, yes: bool) -> No
 
 def _show_repair(app: App, verb: str, result: Mapping[str, Any]) -> None:
     text = f"{verb} the record. To undo this, run: holdfast operator inconsistency undo {result['copy']}"
-    app.show({"data": result}, lambda: text)
+    app.show_data(result, lambda: text)
 
 
 def _format(listing: Mapping[str, Any]) -> str:

@@ -60,7 +60,7 @@ def show(app: App) -> None:
       holdfast operator pki show
     """
     ca = app.read(_PATH)
-    app.show({"data": dict(ca)}, lambda: pairs(ca))
+    app.show_data(dict(ca), lambda: pairs(ca))
 
 
 @pki.command("forget-ca", context_settings=SETTINGS)

@@ -66,4 +66,4 @@ def end(app: App, dr_operation_token: str, *, yes: bool) -> None:
 
 def _show(app: App, data: Mapping[str, Any]) -> None:
     facts = {"Held": data["held"]} | ({"Reason": data["reason"]} if data["held"] else {})
-    app.show({"data": dict(data)}, lambda: pairs(facts))
+    app.show_data(dict(data), lambda: pairs(facts))

@@ -108,7 +108,7 @@ def _handle_vault_style_join(app: App, url: str) -> None:
     if member_id is None:
         raise LocalError(how_to_join("NODE", address, app.config().targets[0]), field="node_id")
     text = f"{member_id} at {address} is a member of this cluster. There is nothing to do."
-    app.show({"data": {"node_id": member_id, "joined": True}}, lambda: text)
+    app.show_data({"node_id": member_id, "joined": True}, lambda: text)
 
 
 @raft.command("list-peers", context_settings=SETTINGS)
@@ -165,7 +165,7 @@ def replica(app: App) -> None:
     """
     with app.grpc_client() as client:
         state = client.raft.replica_state()
-    app.show({"data": {**asdict(state), "differing": list(state.differing)}}, lambda: _replica_text(state))
+    app.show_data({**asdict(state), "differing": list(state.differing)}, lambda: _replica_text(state))
 
 
 def _replica_text(state: ReplicaState) -> str:

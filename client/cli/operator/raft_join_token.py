@@ -61,7 +61,7 @@ def create(
         "share_keys": share_keys,
     }
     created = app.write(_TOKENS, data)
-    app.show({"data": dict(created)}, lambda: str(created["join_token"]))
+    app.show_data(dict(created), lambda: str(created["join_token"]))
 
 
 @join_token.command("list", context_settings=SETTINGS)
@@ -77,7 +77,7 @@ def list_(app: App) -> None:
         names = (client.logical.list(_TOKENS).data or {}).get("keys", [])
         tokens = [client.logical.read(f"{_TOKENS}/{name}").data or {} for name in names]
     rows = [[t["id"][:16], t["node_id"] or "any", t["expire_time"], t["used_by"] or "unused"] for t in tokens]
-    app.show({"data": {"tokens": tokens}}, lambda: table(["Id", "Node", "Expires", "Used By"], rows))
+    app.show_data({"tokens": tokens}, lambda: table(["Id", "Node", "Expires", "Used By"], rows))
 
 
 @join_token.command(context_settings=SETTINGS)

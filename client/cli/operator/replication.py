@@ -73,7 +73,7 @@ def status(app: App) -> None:
       holdfast operator replication status
     """
     both = app.read(f"{_BASE}/status")
-    app.show({"data": both}, lambda: _format_statuses(both))
+    app.show_data(both, lambda: _format_statuses(both))
 
 
 @replication.command("enable-primary", context_settings=SETTINGS)
@@ -243,7 +243,7 @@ def promote(
     if dry_run:
         path = f"{_base(performance)}/secondary/promote-dry-run"
         report = app.write(path, _operation(dr_operation_token, performance))
-        app.show({"data": report}, lambda: _dry_run_text(report))
+        app.show_data(report, lambda: _dry_run_text(report))
         if not report["promotable"]:
             raise FailedPrecondition(f"this secondary is not ready for promotion: {'; '.join(report['problems'])}")
         return
@@ -338,7 +338,7 @@ def update_primary(
             state = change(client, "secondary/update-primary", moved, base=_base(performance))
         # The status would still show the failure to reach the old address.
         found = f"Success! The primary responded at {primary_cluster_address}. Replication resumes within seconds."
-        app.show({"data": dict(state)}, lambda: found)
+        app.show_data(dict(state), lambda: found)
         return
     piped = (secondary_token, dr_operation_token).count("-")
     parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | _given(
@@ -436,7 +436,7 @@ def _follow(app: App, path: str, data: Mapping[str, Any], *, performance: bool, 
 
 
 def _show(app: App, state: Mapping[str, Any]) -> None:
-    app.show({"data": dict(state)}, lambda: _format_status(state))
+    app.show_data(dict(state), lambda: _format_status(state))
 
 
 def _format_statuses(both: Mapping[str, Any]) -> str:

@@ -44,7 +44,7 @@ def list_(app: App) -> None:
     listing = app.read(_PATH)
     rows = [[copy[name] for name in ("id", "created", "node_id", "size", "path")] for copy in listing["copies"]]
     text = table(["ID", "Created", "Node", "Size", "File"], rows) if rows else "No safety copies."
-    app.show({"data": listing}, lambda: text)
+    app.show_data(listing, lambda: text)
 
 
 @safety_copy.command(context_settings=SETTINGS)

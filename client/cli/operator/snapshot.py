@@ -83,7 +83,7 @@ def inspect_(app: App, file: Path) -> None:
       holdfast operator raft snapshot inspect -format=json holdfast.hfsnap
     """
     info = inspect(file)
-    app.show({"data": {"file": str(file), **snapshot_facts(info)}}, lambda: snapshot_text(info))
+    app.show_data({"file": str(file), **snapshot_facts(info)}, lambda: snapshot_text(info))
 
 
 @snapshot.command(context_settings=SETTINGS)

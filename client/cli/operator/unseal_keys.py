@@ -42,4 +42,4 @@ def unseal_keys(app: App, snapshot: Path | None, fingerprint: str) -> None:
     lines = [f"Unsealing needs {stored['threshold']} of these keys. Each holder decrypts one with `gpg --decrypt`.\n"]
     lines += [f"For {holder}:\n{message}" for holder, message in selected]
     data = {**stored, "fingerprints": [holder for holder, _ in selected], "keys": messages}
-    app.show({"data": data}, lambda: "\n".join(messages if fingerprint else lines).rstrip())
+    app.show_data(data, lambda: "\n".join(messages if fingerprint else lines).rstrip())

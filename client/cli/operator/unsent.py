@@ -56,7 +56,7 @@ def list_changes(app: App, path: str) -> None:
       holdfast operator replication unsent list secret/myapp
     """
     changes = _removals_first(_load_changes(app, {"path": path}))
-    app.show({"data": {"changes": changes}}, lambda: _table(changes) if changes else "No unsent changes.")
+    app.show_data({"changes": changes}, lambda: _table(changes) if changes else "No unsent changes.")
 
 
 @unsent.command(context_settings=SETTINGS)
@@ -93,7 +93,7 @@ def read(app: App, path: str, change_id: str | None = None) -> None:
             ) from None
         _show_sides(app, changes[0])
     else:
-        app.show({"data": secret}, lambda: json.dumps(secret["data"], indent=2, ensure_ascii=False))
+        app.show_data(secret, lambda: json.dumps(secret["data"], indent=2, ensure_ascii=False))
 
 
 @unsent.command(context_settings=SETTINGS)
@@ -146,7 +146,7 @@ def apply(
     skipped, skipped_count = result["skipped"], result["skipped_count"]
     summary = f"Changes re-applied: {len(applied)}. {_describe_skipped(result)}"
     app.print_target()
-    app.show({"data": {"applied": applied, "skipped": skipped, "skipped_count": skipped_count}}, lambda: summary)
+    app.show_data({"applied": applied, "skipped": skipped, "skipped_count": skipped_count}, lambda: summary)
     if skipped_count:
         click.get_current_context().exit(EXIT_REMOTE)
 
@@ -237,7 +237,7 @@ def _find_other_changes(app: App, path: str) -> list[Mapping[str, Any]]:
 
 def _show_sides(app: App, change: Mapping[str, Any]) -> None:
     sides = _read(app, {"id": change["id"]}, f"{_UNSENT}/{change['path'].strip('/')}")
-    app.show({"data": sides}, lambda: f"{_table([sides])}\n\n{_compare(sides['primary'], sides['unsent'])}")
+    app.show_data(sides, lambda: f"{_table([sides])}\n\n{_compare(sides['primary'], sides['unsent'])}")
 
 
 def _compare(primary: Mapping[str, Any], unsent_side: Mapping[str, Any]) -> str:
@@ -262,7 +262,7 @@ def _preview(app: App, parameters: dict[str, Any]) -> None:
     applied = _removals_first(result["applied"])
     listed = f"\n\n{_table(applied)}" if applied else ""
     text = f"Dry run: nothing was changed.\nChanges to re-apply: {len(applied)}.{listed}\n\n{_describe_skipped(result)}"
-    app.show({"data": {name: result[name] for name in ("applied", "skipped", "skipped_count")}}, lambda: text)
+    app.show_data({name: result[name] for name in ("applied", "skipped", "skipped_count")}, lambda: text)
 
 
 def _describe_skipped(result: Mapping[str, Any]) -> str:

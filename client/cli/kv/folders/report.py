@@ -127,7 +127,7 @@ class Report:
             | ({"error": result.error} if result.error else {})
             for result in self.results
         ]
-        self.app.show({"data": {"preview": preview, **facts, "results": results}}, str)
+        self.app.show_data({"preview": preview, **facts, "results": results}, str)
 
     def format(self, *, preview: bool) -> str:
         """Return a line for each change and each failure, and a summary."""

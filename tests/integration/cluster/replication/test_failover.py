@@ -173,10 +173,12 @@ def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token
         for name, running in (("london", london), ("paris", paris)):
             terminal.add(name, running, running.cluster.nodes[0], token="")
         follow(paris, london)
-        write(london, f"{DR}/primary/config", stop_writes_after="1h")
-        eventually(lambda: status(paris)["stop_writes_after_seconds"], "paris knows the setting")
         with paris.cluster.client() as client:
             (tmp_path / "operation-token.txt").write_text(operation_token(client, paris.shares))
+        report = json.loads(terminal.run(block("promote").replace("promote", "promote -dry-run -format=json")))
+        assert "there may be two primaries" in report["warnings"][0]
+        write(london, f"{DR}/primary/config", stop_writes_after="1h")
+        eventually(lambda: status(paris)["stop_writes_after_seconds"], "paris knows the setting")
         shown = terminal.run(block("promote").replace("promote", "promote -no-wait"))
         assert "fencing the primary for another" in shown
         assert "not a primary yet" in promote_with_release("0.3.0", paris, tmp_path, code=2)
