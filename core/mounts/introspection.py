@@ -305,8 +305,11 @@ def _to_response(ctx: HandlerContext, mount: MountedEngine, entry: Mount | None)
         described = describe_mount(entry, vault_api=True, vault_mode=ctx.vault_mode)
         effective = effective_settings(entry.config, ctx)
         described["config"] |= {name: effective[name] for name in ("default_lease_ttl", "max_lease_ttl")}
-        return described
-    return {"type": mount.engine.type, "description": mount.description, "options": mount.options or None}
+    else:
+        described = {"type": mount.engine.type, "description": mount.description, "options": mount.options or None}
+    if mount.engine.type == "kv" and mount.options.get("version") != "1":
+        described["options"] = {**mount.options, "version": "2"}  # clients take a missing version for 1
+    return described
 
 
 async def _list_login_methods(ctx: HandlerContext, view: StorageView) -> Response:

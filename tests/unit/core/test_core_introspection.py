@@ -74,6 +74,15 @@ async def test_a_token_sees_the_mounts_that_its_policies_reach(rule: str, seen: 
                     await node.ask("read", path, token=token)
 
 
+@pytest.mark.parametrize("vault_api", [False, True])
+@pytest.mark.parametrize(("options", "version"), [({}, "2"), ({"version": "1"}, "1"), ({"version": "2"}, "2")])
+async def test_kv_mount_tells_clients_its_version(options: dict[str, str], version: str, vault_api: bool) -> None:
+    node, _ = await node_with()
+    await node.ask("update", "sys/mounts/cards", {"type": "kv", "options": options})
+    mount = await node.ask("read", "sys/internal/ui/mounts/cards/a", lenient=vault_api)
+    assert mount["options"] == {"version": version}
+
+
 async def test_a_token_sees_a_mount_that_it_reaches_by_a_template() -> None:
     node, _ = await node_with('path "team/web/data/{{identity.entity.name}}/*" { capabilities = ["read"] }')
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
