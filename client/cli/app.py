@@ -215,6 +215,11 @@ class App(Target):
         else:
             self.cluster_warnings.append(self.redact(warning))
 
+    def print_cluster_warnings(self) -> None:
+        """Print to standard error the warnings that `show_data` would otherwise include."""
+        while self.cluster_warnings:
+            self.caution(self.cluster_warnings.pop(0))
+
     def redact(self, warning: str) -> str:
         """Return a cluster's warning without the `secret_keys`, which it may list as unknown parameters."""
         for key in self.secret_keys:

@@ -255,7 +255,10 @@ def promote(
     parameters |= _operation(dr_operation_token, performance)
     with app.grpc_client() as client:
         state = change(client, path, parameters, base=_base(performance))
-        _show(app, state if no_wait else finish_promotion(client, state, base=_base(performance)))
+        if state.get("promotion") and not no_wait:
+            app.print_cluster_warnings()  # they are about the wait, and are outdated after it
+            state = finish_promotion(client, state, base=_base(performance))
+        _show(app, state)
 
 
 @replication.command("cancel-promotion", context_settings=SETTINGS)

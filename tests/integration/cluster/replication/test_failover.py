@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import select
 import socket
 import subprocess
 import sys
@@ -150,12 +151,31 @@ def test_readers_leave_a_replaced_primary_that_is_then_demoted(tmp_path: Path) -
         assert status(london)["has_unsent"]
 
 
-def promote_with_release(release: str, secondary: Running, home: Path, *flags: str, code: int) -> str:
-    """Run the `promote` command of an earlier release, assert its exit code, and return its output."""
+def promote_command(secondary: Running, *flags: str) -> list[str]:
     command = [sys.executable, "-P", str(Path(sys.executable).with_name("holdfast")), "operator", "replication"]
     target = [f"-address={secondary.cluster.addresses[0]}", f"-ca-cert={secondary.cluster.ca_file}"]
+    return [*command, "promote", "-dr-operation-token=-", *target, *flags]
+
+
+def read_first_warning_of_promote(secondary: Running, home: Path) -> str:
+    """Return the first line that a waiting `promote -format=json` prints to standard error, and end the command."""
+    command, environment = promote_command(secondary, "-format=json"), {"HOME": str(home)}
+    with (
+        (home / "operation-token.txt").open() as token,
+        subprocess.Popen(command, stdin=token, stderr=subprocess.PIPE, env=environment, text=True) as process,
+    ):
+        try:
+            assert process.stderr is not None
+            assert select.select([process.stderr], [], [], 60)[0], "the command printed nothing"
+            return process.stderr.readline()
+        finally:
+            process.kill()
+
+
+def promote_with_release(release: str, secondary: Running, home: Path, *flags: str, code: int) -> str:
+    """Run the `promote` command of an earlier release, assert its exit code, and return its output."""
     process = subprocess.run(
-        [*command, "promote", "-dr-operation-token=-", *target, *flags],
+        promote_command(secondary, *flags),
         input=(home / "operation-token.txt").read_text(),
         env={"PYTHONPATH": str(source_path(release)), "HOME": str(home)},
         capture_output=True,
@@ -181,6 +201,7 @@ def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token
         eventually(lambda: status(paris)["stop_writes_after_seconds"], "paris knows the setting")
         shown = terminal.run(block("promote").replace("promote", "promote -no-wait"))
         assert "fencing the primary for another" in shown
+        assert "not a primary yet" in read_first_warning_of_promote(paris, tmp_path)
         assert "not a primary yet" in promote_with_release("0.3.0", paris, tmp_path, code=2)
         assert "fencing the primary" in promote_with_release("0.4.0", paris, tmp_path, "-no-wait", code=0)
         assert "Promotion" not in terminal.run(block("cancel"))
