@@ -3,10 +3,12 @@
 import base64
 import json
 from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from pathlib import Path
 from string import Template
 from typing import Any
+from unittest import mock
 
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
@@ -185,7 +187,9 @@ class Fixtures:
         key = self._shared.moto.client("iam").create_access_key(UserName=self.aws_user)["AccessKey"]
         form = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
         request = AWSRequest("POST", "https://sts.amazonaws.com/", form, _STS_BODY)
-        SigV4Auth(Credentials(key["AccessKeyId"], key["SecretAccessKey"]), "sts", REGION).add_auth(request)
+        # Each plan logs in again, so the signature must outlast the run. It is valid within 15 minutes of its date.
+        with mock.patch("botocore.auth.get_current_datetime", return_value=datetime.now(UTC) + timedelta(minutes=14)):
+            SigV4Auth(Credentials(key["AccessKeyId"], key["SecretAccessKey"]), "sts", REGION).add_auth(request)
         return base64.b64encode(
             json.dumps({name: [value] for name, value in request.headers.items()}).encode()
         ).decode()
