@@ -134,7 +134,7 @@ class Reachability(ReplicationStateWriter):
         request = CallBack(following.secondary_id, nodes)
         with suppress(TimeoutError):
             async with asyncio.timeout(CHECK_S):
-                unreachable = await self._ask_primary(request)
+                unreachable = await self._ask_primary(request, subject)
             if unreachable is not None:
                 if unreachable and unreachable != self.unreachable:
                     _log.warning("replication_secondary_unreachable", nodes=dict(unreachable))
@@ -148,7 +148,7 @@ class Reachability(ReplicationStateWriter):
             return None
         return following.primary.cluster_id, following.epoch.id, self._site().nodes
 
-    async def _ask_primary(self, request: CallBack) -> Mapping[str, str] | None:
+    async def _ask_primary(self, request: CallBack, subject: object) -> Mapping[str, str] | None:
         """Ask over the receiver's connection: a node accepts one session from each caller, and would end that one."""
         while (remote := self._receiver.primary) is None:  # noqa: ASYNC110 - a moment after an activation
             await asyncio.sleep(CONNECTED_POLL_S)
@@ -159,6 +159,8 @@ class Reachability(ReplicationStateWriter):
             except PrimaryError as trouble:
                 if isinstance(trouble.error, Unimplemented):  # its release cannot call back
                     return {}
+        if remote is not self._receiver.primary and subject == self._subject():
+            return await self._ask_primary(request, subject)  # a new description of the primary ended the connection
         return None
 
     async def _on_call_back(self, caller: str, payload: bytes) -> bytes:

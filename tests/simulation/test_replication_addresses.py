@@ -12,6 +12,9 @@ from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 from holdfast.client.cli.operator.replication import _format_status
 from holdfast.cluster.peer.network import REMOTE_CONNECT_S
 from holdfast.cluster.replication import wire
+from holdfast.cluster.replication.reachability import CALL_BACK
+from holdfast.cluster.replication.receiver import Receiver
+from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -76,6 +79,34 @@ async def enable(london: Site, paris: Site, base: str = DR) -> tuple[str, ...]:
 
 def mentions_address(warnings: tuple[str, ...]) -> bool:
     return any(f"cannot reach paris at {LOOPBACK}" in warning for warning in warnings)
+
+
+def test_activation_warns_even_if_the_secondary_reconnects_during_the_check(
+    addresses: Addresses, monkeypatch: pytest.MonkeyPatch
+):
+    reach, send = Receiver._reach, RemotePrimary.send_to_node
+    receivers: dict[RemotePrimary, Receiver] = {}
+
+    async def record_connection(receiver: Receiver, site):
+        remote = await reach(receiver, site)
+        receivers[remote] = receiver
+        return remote
+
+    async def lose_first_connection(remote: RemotePrimary, node: str, name: str, *arguments, **options):
+        if name == CALL_BACK and remote is next(iter(receivers)):
+            await receivers[remote]._leave()
+            await receivers[remote]._reach(remote.site)
+            raise PrimaryError(node, Unavailable("the session was lost"))
+        return await send(remote, node, name, *arguments, **options)
+
+    monkeypatch.setattr(Receiver, "_reach", record_connection)
+    monkeypatch.setattr(RemotePrimary, "send_to_node", lose_first_connection)
+
+    async def run(london: Site, paris: Site) -> None:
+        addresses.advertised["paris"] = LOOPBACK
+        assert mentions_address(await enable(london, paris))
+
+    run_sites(run)
 
 
 @pytest.mark.parametrize("base", [DR, PERFORMANCE])
