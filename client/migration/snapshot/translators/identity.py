@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Any
 
 from holdfast.client.migration import rules
-from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, MalformedRecord, Unsupported
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import Records, decompress
 from holdfast.client.migration.snapshot.scope import Scope, Step
@@ -87,8 +87,11 @@ def _require(scope: Scope, kind: str, field: str, items: _Items, data: Mapping[s
 
 def _unpack(records: Records, prefix: str) -> Iterator[tuple[str, Message]]:
     """Yield the ID and the message of each item in the buckets under a prefix."""
-    for bucket in records.names(prefix):
-        for item in Message(decompress(records.read(prefix + bucket))).messages(2):
+    for name in records.names(prefix):
+        bucket = Message(decompress(records.read(prefix + name)))
+        if 1 not in bucket and 2 not in bucket:  # Vault stores the name even in a bucket without items
+            raise MalformedRecord(f"the record {prefix}{name} has neither a name nor items")
+        for item in bucket.messages(2):
             yield item.string(1), item.message(2).message(2)
 
 

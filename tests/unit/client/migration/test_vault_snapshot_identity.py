@@ -22,7 +22,7 @@ def vault_with(*entities: dict[int, Any]) -> SnapshotWriter:
     vault.put("core/auth", {"entries": [{"path": "users/", "type": "userpass", "uuid": "users", "accessor": "a"}]})
     vault.put("auth/users/user/ada", {"PasswordHash": "aGFzaA=="})
     items = [encode_message({1: fields[2], 2: encode_message({2: encode_message(fields)})}) for fields in entities]
-    vault.put("logical/identity/packer/buckets/0", encode_message({2: items}))
+    vault.put("logical/identity/packer/buckets/0", encode_message({1: "packer/buckets/0", 2: items}))
     put_token(vault, "s.ada", 600, path="auth/users/login/ada", entity_id="ada")
     return vault
 
@@ -100,6 +100,16 @@ def test_logins_and_their_tokens_are_withheld_if_identity_data_is_rejected(rejec
     assert not [step for step in steps if step.kind == "user"]
     assert list(sent(steps, "tokens")) == ["s.plain"]
     assert {"auth method", "identity store", "token"} < {item.kind for item in report.select(Severity.WITHHELD)}
+
+
+@pytest.mark.parametrize("folder", ["buckets", "group/buckets", "local-aliases/buckets"])
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_an_erased_bucket_withholds_logins_but_one_without_items_does_not(folder: str, is_damaged: bool) -> None:
+    vault, name = vault_with({2: "ada", 3: "ada"}), f"packer/{folder}/1"
+    vault.put(f"logical/identity/{name}", b"" if is_damaged else encode_message({1: name}))
+    report, steps = translate(vault)
+    assert list(sent(steps, "tokens")) == ([] if is_damaged else ["s.ada"])
+    assert ("identity store" in {item.kind for item in report.select(Severity.WITHHELD)}) is is_damaged
 
 
 def test_a_child_in_another_namespace_cannot_outlive_its_parent() -> None:
