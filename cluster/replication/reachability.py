@@ -150,8 +150,17 @@ class Reachability(ReplicationStateWriter):
 
     async def _ask_primary(self, request: CallBack, subject: object) -> Mapping[str, str] | None:
         """Ask over the receiver's connection: a node accepts one session from each caller, and would end that one."""
-        while (remote := self._receiver.primary) is None:  # noqa: ASYNC110 - a moment after an activation
-            await asyncio.sleep(CONNECTED_POLL_S)
+        asked = None
+        while self._raft.leader_term() and subject == self._subject():
+            if (remote := self._receiver.primary) is None:  # a moment after an activation
+                await asyncio.sleep(CONNECTED_POLL_S)
+            elif remote is asked:  # a new description of the primary would have replaced the connection
+                break
+            elif (unreachable := await self._ask_nodes(asked := remote, request)) is not None:
+                return unreachable
+        return None
+
+    async def _ask_nodes(self, remote: RemotePrimary, request: CallBack) -> Mapping[str, str] | None:
         streaming = remote.node  # it is asked first, because a lost node would use up the time
         for node in sorted(remote.nodes, key=lambda node: node != streaming):
             try:
@@ -159,8 +168,6 @@ class Reachability(ReplicationStateWriter):
             except PrimaryError as trouble:
                 if isinstance(trouble.error, Unimplemented):  # its release cannot call back
                     return {}
-        if remote is not self._receiver.primary and subject == self._subject():
-            return await self._ask_primary(request, subject)  # a new description of the primary ended the connection
         return None
 
     async def _on_call_back(self, caller: str, payload: bytes) -> bytes:

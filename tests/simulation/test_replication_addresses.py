@@ -109,6 +109,27 @@ def test_activation_warns_even_if_the_secondary_reconnects_during_the_check(
     run_sites(run)
 
 
+def test_check_ends_when_the_node_stops_leading(monkeypatch: pytest.MonkeyPatch):
+    async def run(london: Site, paris: Site) -> None:
+        await paris.follow(london)
+        consensus, clock = paris.cluster.running_node().consensus, asyncio.get_running_loop().time
+        send = RemotePrimary.send_to_node
+
+        async def lose_leadership(remote: RemotePrimary, node: str, name: str, *arguments, **options):
+            if name != CALL_BACK:
+                return await send(remote, node, name, *arguments, **options)
+            monkeypatch.setattr(consensus.raft, "leader_term", lambda: 0)
+            await consensus.replication.receiver._leave()
+            raise PrimaryError(node, Unavailable("the session was lost"))
+
+        monkeypatch.setattr(RemotePrimary, "send_to_node", lose_leadership)
+        began_s = clock()
+        await paris.cluster.run(consensus.replication.reachability.check())
+        assert clock() - began_s < 1
+
+    run_sites(run)
+
+
 @pytest.mark.parametrize("base", [DR, PERFORMANCE])
 def test_both_sides_show_an_unreachable_secondary_until_its_address_is_corrected(addresses: Addresses, base: str):
     async def run(london: Site, paris: Site) -> None:
