@@ -203,7 +203,10 @@ class Receiver:
     def bookmark(self) -> Bookmark | None:
         """This cluster's position in the primary's log; None if it never had a primary. Raises Corruption."""
         record = self._raft.state.get(BOOKMARK_KEY)
-        return None if record is None else decode(record.value, Bookmark)
+        bookmark = None if record is None else decode(record.value, Bookmark)
+        if bookmark is not None and not bookmark.whole and bookmark.restored_at != self._raft.state.restored_at:
+            return replace(bookmark, usable=False)  # release 0.8.0 restored a copy halfway, which cannot be undone
+        return bookmark
 
     @property
     def current(self) -> Bookmark | None:

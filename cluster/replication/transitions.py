@@ -462,8 +462,6 @@ class Transitions(Secondaries):
         """The key prefixes that a filter may have excluded from this secondary."""
         if not self.may_have_gaps(mode):
             return ()
-        if (bookmark := self._receiver.bookmark) is not None and not bookmark.whole:
-            return epochs.ALL_SHARED  # a restored state from the middle of a full copy, which rejects reads
         try:
             return epochs.ALL_SHARED if self.find_gaps is None else await self.find_gaps()
         except Sealed:

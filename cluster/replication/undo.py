@@ -9,6 +9,8 @@ An unfinished copy is rolled back before a cluster is promoted, disabled, supers
 performance secondary also rolls back when its primary has been unreachable for ten seconds, and serves again. Until
 then, and during a first copy, its policies may be incomplete, so it accepts an operation token in place of its own
 tokens.
+
+No snapshot is saved during a copy. Releases up to 0.8.0 did save them, so a restore rolls the copy back in the file.
 """
 
 from __future__ import annotations
@@ -19,7 +21,8 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 import msgspec
 
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication.records import BOOKMARK_KEY, Bookmark, encode
+from holdfast.cluster.replication.records import BOOKMARK_KEY, Bookmark, ReplicationState, decode, encode
+from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Batch, Change, Put, Replicated
 from holdfast.storage.decoding import decode_vital
 from holdfast.storage.keys import cluster_key, frame, successor
@@ -83,7 +86,15 @@ async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Call
             break
         replicated = Replicated(tuple(changes), state.last_revision, state.restored_at)
         await commit(Batch(deletes=tuple(saved), replicated=replicated))
-    restored = Bookmark(
+    replicated = Replicated((), state.last_revision, held.restored_at)
+    await commit(Batch(puts=(Put(BOOKMARK_KEY, encode(_before_copy(bookmark))),), replicated=replicated))
+    return True
+
+
+def _before_copy(bookmark: Bookmark) -> Bookmark:
+    """Return the bookmark of the state that rolling back an unfinished copy restores."""
+    held = bookmark.held(bookmark.restored_at)
+    return Bookmark(
         epoch=held.epoch,
         revision=held.revision,
         restored_at=held.restored_at,
@@ -92,9 +103,31 @@ async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Call
         traced=bookmark.traced,
         forked=bookmark.forked,
     )
-    replicated = Replicated((), state.last_revision, held.restored_at)
-    await commit(Batch(puts=(Put(BOOKMARK_KEY, encode(restored)),), replicated=replicated))
-    return True
+
+
+def unfinished_copy(replication_state: bytes | None, bookmark: bytes | None) -> Bookmark | None:
+    """Return the decoded bookmark if these two records are those of a secondary during a full copy."""
+    if replication_state is None or bookmark is None or decode(replication_state, ReplicationState).following is None:
+        return None
+    decoded = decode(bookmark, Bookmark)
+    return None if decoded.whole else decoded
+
+
+def snapshot_changes(bookmark: Bookmark, records: Iterable[tuple[bytes, bytes]]) -> dict[bytes, bytes | None] | None:
+    """Return the changes that roll back the unfinished copy in a snapshot's records; a value of None deletes.
+
+    Return None if the snapshot lacks the earlier state. Raises Corruption.
+    """
+    changes: dict[bytes, bytes | None] = {}
+    for name, value in records:
+        if name.startswith(_PREFIX):
+            replaced = decode_vital(value, UndoRecord, "an undo record")
+            changes[name] = None
+            changes[replaced.key] = None if replaced.stored is None else replaced.stored[_REVISION_BYTES:]
+    if not bookmark.usable or (bookmark.copying and not changes):
+        return None
+    changes.pop(KEYRING_KEY, None)  # local records may need the newer keyring, and the replaced one is retained
+    return changes | {BOOKMARK_KEY: encode(_before_copy(bookmark))}
 
 
 def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:

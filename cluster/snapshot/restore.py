@@ -11,6 +11,7 @@ import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import closing, nullcontext, suppress
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 
 import msgspec
@@ -22,8 +23,15 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.quorum import is_majority
 from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
 from holdfast.cluster.replication import records as replication_records
-from holdfast.cluster.replication import timelines
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Mode, ReplicationState, Timeline
+from holdfast.cluster.replication import timelines, undo
+from holdfast.cluster.replication.records import (
+    BOOKMARK_KEY,
+    REPLICATION_STATE_KEY,
+    Bookmark,
+    Mode,
+    ReplicationState,
+    Timeline,
+)
 from holdfast.cluster.replication.restored_state import revoked_sites, without_revoked
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
 from holdfast.cluster.seal.retained_keyrings import MARKER, MARKER_KEY, is_retained_keyring, retention_put
@@ -34,6 +42,7 @@ from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Com
 from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
+from holdfast.cluster.snapshot.spool import Spool
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 from holdfast.storage import compatibility, restore_id
@@ -78,6 +87,7 @@ class Head(msgspec.Struct, frozen=True):
     retained: tuple[bytes, ...] = ()
     replication: ReplicationState | None = None
     timeline: Timeline = ()
+    unfinished_copy: Bookmark | None = None
 
 
 class _Plan(msgspec.Struct, frozen=True):
@@ -102,6 +112,7 @@ class Restorer:
     """Runs snapshot restores on the leader, one at a time.
 
     check_writes: raises Unavailable on a replication primary that `stop-writes-after` has halted.
+    check_whole: raises Unavailable on a secondary during a full copy from its primary.
     compare: finds what must be restored together with a snapshot.
     """
 
@@ -114,6 +125,7 @@ class Restorer:
         *,
         node_id: str,
         check_writes: Callable[[], None] = lambda: None,
+        check_whole: Callable[[], None] = lambda: None,
         safety_copies: SafetyCopies | None = None,
         compare: Compare | None = None,
     ) -> None:
@@ -123,6 +135,7 @@ class Restorer:
         self._distribution = distribution
         self._node_id = node_id
         self._check_writes = check_writes
+        self._check_whole = check_whole
         self._safety_copies = safety_copies
         self._compare = compare
         self._lock = asyncio.Lock()
@@ -147,6 +160,9 @@ class Restorer:
             self._check_writes()  # fail before the file is distributed
             await self._distribution.fetch(sha256, [holder])
             head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
+            if head.unfinished_copy is not None:
+                spool = self._distribution.spool
+                sha256 = await self._distribution.work(partial(_roll_back_copy, spool, sha256, head.unfinished_copy))
             plan = await self._plan(head, force=force)
             if plan.replace_keys:
                 self._surviving_revocations(head)  # fail before the file is distributed
@@ -156,6 +172,7 @@ class Restorer:
             staged = await self._stage(sha256, head, plan, self._distribution.others())
             # From here on, no key is rotated and no lease is issued.
             async with self._raft.exclusive(timeout_s=BARRIER_TIMEOUT_S):
+                self._check_whole()  # a copy may have begun while the file was staged
                 checked_at = self._key_revisions()
                 was_merged = plan.merge
                 plan = await self._plan(head, force=force)
@@ -499,12 +516,30 @@ def read_head(path: Path) -> Head:
         stored = records.get(REPLICATION_STATE_KEY)
         replication = None if stored is None else replication_records.decode(stored, ReplicationState)
         timeline = timelines.decode(records.get(timelines.OWN_KEY))
+        unfinished_copy = undo.unfinished_copy(stored, records.get(BOOKMARK_KEY))
     except Fatal as error:
         raise SnapshotDamaged(f"the snapshot's seal cannot be used: {error.message}") from None
     if config.cluster_id != reader.metadata.cluster_id:
         raise SnapshotDamaged("the snapshot's metadata and its seal name different clusters: use another snapshot")
     retained = tuple(value for key, value in records.items() if is_retained_keyring(key))
-    return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained, replication, timeline)
+    seal, keyring = records[SEAL_KEY], records[KEYRING_KEY]
+    return Head(reader.metadata, seal, keyring, retained, replication, timeline, unfinished_copy)
+
+
+def _roll_back_copy(spool: Spool, sha256: bytes, bookmark: Bookmark) -> bytes:
+    """Store a file with a secondary's data from before its unfinished full copy, and return its SHA-256. Blocks."""
+    clear = takewhile(lambda record: record[0] < CLEAR_NAMES_END, merge.read_records(spool.path(sha256)))
+    try:
+        changes = undo.snapshot_changes(bookmark, clear)
+    except Fatal as error:  # concerns the file, not the node's state
+        raise SnapshotDamaged(f"the snapshot cannot be used: {error.message}") from None
+    if changes is None:
+        raise FailedPrecondition(
+            "a secondary saved the snapshot while it had only a part of its primary's data; nothing was changed:"
+            " restore a snapshot of the primary, or one that the secondary saved at another time"
+        )
+    _log.warning("restore_uses_data_before_copy")
+    return amend(spool, sha256, changes)
 
 
 def _serves_own_tokens(replication_state: ReplicationState | None) -> bool:

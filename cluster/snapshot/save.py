@@ -22,9 +22,11 @@ import structlog
 
 from holdfast.cluster.raft.state_copy import CopiedState
 from holdfast.cluster.raft.state_machine import DATA, StateMachine
+from holdfast.cluster.replication import undo
+from holdfast.cluster.replication.records import BOOKMARK_KEY, REPLICATION_STATE_KEY
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config
-from holdfast.proto.errors import Corruption, Overloaded, Uninitialized
+from holdfast.proto.errors import Corruption, Overloaded, Unavailable, Uninitialized
 from holdfast.proto.snapshot_file import (
     BLOCK_BYTES,
     CLASSES,
@@ -102,7 +104,8 @@ class SnapshotMaker:
 
         format_max: the newest file format that the receiver can read.
 
-        Always close the iterator. Raises Overloaded while another snapshot is being created, and Corruption.
+        Always close the iterator. Raises Overloaded while another snapshot is being created, Unavailable on a
+        secondary during a full copy, and Corruption.
         """
         if self._busy:
             raise Overloaded("this node is already saving a snapshot: wait until it is done, or use another node")
@@ -234,6 +237,11 @@ class _SnapshotJob:
         machine = StateMachine(self._store)
         if machine.applied != self._copied.at:
             raise Corruption("the copy of the state for the snapshot is not at the log position at which it was taken")
+        if undo.unfinished_copy(*machine.values([REPLICATION_STATE_KEY, BOOKMARK_KEY])) is not None:
+            raise Unavailable(
+                "this secondary is receiving a copy of its primary's data, so a snapshot would be inconsistent: retry"
+                " when the copy has finished"
+            )
         seal = machine.get(SEAL_KEY)
         return None if seal is None else seal.value
 

@@ -138,8 +138,9 @@ class Promoter:
         replication_state = await self._replication.transitions.promote(mode, force=force, drill=drill)
         if replication_state.epoch.promotion is not None and replication_state.epoch.promotion.gaps:
             gaps = await find_gaps(self._raft, self._barrier())
-            _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
-            warnings.append(gaps.warning())
+            if gaps.paths:
+                _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
+                warnings.append(gaps.warning())
         return replication_state, (*warnings, *await self._audit_warnings())
 
     async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:

@@ -96,6 +96,7 @@ class NodeSnapshots:
             self.distribution,
             node_id=config.node_id,
             check_writes=replication.fence.check_writes,
+            check_whole=replication.check_whole,
             safety_copies=self.safety_copies,
             compare=comparer.compare,
         )
@@ -116,6 +117,7 @@ class NodeSnapshots:
                 check_disk_space=disk.check_here,
                 in_drill=replication.in_drill,
                 is_initializing=gate.is_pending,
+                is_copying=lambda: not replication.state_tracker.whole,
                 copy_id=lambda: copy_id(raft.state, raft.lineage),
                 runtime=runtime,
             )

@@ -60,6 +60,7 @@ class SnapshotSchedule:
     check_disk_space: raises NoSpace if disk space is below the reserve.
     in_drill: returns whether the cluster is in a drill, in which it does not contact the target.
     is_initializing: returns whether self-initialization is unfinished. A backup would prevent starting over.
+    is_copying: returns whether this is a secondary during a full copy, which has no consistent data to save.
     copy_id: returns what distinguishes this cluster from others with its cluster id.
     """
 
@@ -76,11 +77,13 @@ class SnapshotSchedule:
         check_disk_space: Callable[[], None],
         in_drill: Callable[[], bool] = lambda: False,
         is_initializing: Callable[[], bool] = lambda: False,
+        is_copying: Callable[[], bool] = lambda: False,
         copy_id: Callable[[], str] = str,
         runtime: Runtime,
     ) -> None:
         self._in_drill = in_drill
         self._is_initializing = is_initializing
+        self._is_copying = is_copying
         self._copy_id = copy_id
         self.settings = settings
         self._target = target
@@ -157,7 +160,7 @@ class SnapshotSchedule:
         if not led:
             initial_delay_s = min(INITIAL_DELAY_S, self.settings.interval_s)
             self._newest_s, self._backoff_s, self._not_before_s = None, 0.0, self._runtime.monotonic() + initial_delay_s
-        if self._runtime.monotonic() < self._not_before_s or self._is_initializing():
+        if self._runtime.monotonic() < self._not_before_s or self._is_initializing() or self._is_copying():
             return LOOK_S
         try:
             if await self._due():

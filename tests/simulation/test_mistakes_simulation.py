@@ -20,11 +20,6 @@ def test_a_seed_violates_no_invariant(seed: int) -> None:
     assert not result.violation, result.report()
 
 
-def test_safety_copy_from_the_middle_of_a_full_copy_can_be_promoted() -> None:
-    result = run_seed(826)
-    assert not result.violation, result.report()
-
-
 @pytest.mark.parametrize("name", REVERTED_FIXES)
 def test_a_reverted_fix_matches_the_source(name: str) -> None:
     for source, text in mutate(name).items():
