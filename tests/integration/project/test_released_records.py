@@ -105,6 +105,7 @@ NOT_STORED: set[str] = {
     "cluster.raft.messages:Greeting",
     "cluster.raft.messages:ReadIndexReply",
     "cluster.raft.messages:Recovery",
+    "cluster.snapshot.restore:Head",
     "server.service.checks:FailedCheck",
     "core.pipeline.submission:Submission",
     "core.request:Request",
