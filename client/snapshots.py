@@ -61,6 +61,8 @@ class RestoredState:
     """Whether the cluster is now in a drill."""
     safety_copy: str = ""
     """Where the replaced state is, and how to return to it; empty if no safety copy was saved."""
+    warnings: tuple[str, ...] = ()
+    """What the operator must know about the restored data."""
 
 
 @dataclass(frozen=True)
@@ -263,6 +265,7 @@ class Snapshots:
             tuple(done.unprepared),
             done.drill,
             done.safety_copy,
+            tuple(done.warnings),
         )
 
     def _attempts(self, call: Call[Any], attempt: Callable[[str, tuple[tuple[str, str], ...]], Any]) -> Any:

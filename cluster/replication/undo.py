@@ -124,7 +124,7 @@ def snapshot_changes(bookmark: Bookmark, records: Iterable[tuple[bytes, bytes]])
             replaced = decode_vital(value, UndoRecord, "an undo record")
             changes[name] = None
             changes[replaced.key] = None if replaced.stored is None else replaced.stored[_REVISION_BYTES:]
-    if not bookmark.usable or (bookmark.copying and not changes):
+    if not bookmark.usable or not changes:
         return None
     changes.pop(KEYRING_KEY, None)  # local records may need the newer keyring, and the replaced one is retained
     return changes | {BOOKMARK_KEY: encode(_before_copy(bookmark))}

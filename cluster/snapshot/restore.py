@@ -60,6 +60,11 @@ _WITHOUT_KEYS = (
     " Without the snapshot's unseal keys, move that file out of the data directory, and restore it into a new cluster."
     " Either way, the previous unseal keys open it."
 )
+_DATA_BEFORE_COPY = (
+    "A secondary saved this snapshot during a full copy from its primary, so its data from before that copy was"
+    " restored. That data can be much older than the snapshot. If you have a recent snapshot of the primary, restore"
+    " that one instead."
+)
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -76,6 +81,7 @@ class Restored(msgspec.Struct, frozen=True):
     """Whether the cluster is now in a drill."""
     safety_copy: str = ""
     """Where the replaced data is, and how to return to it; empty if no copy was saved."""
+    warnings: tuple[str, ...] = ()
 
 
 class Head(msgspec.Struct, frozen=True):
@@ -192,6 +198,7 @@ class Restorer:
                 unprepared=tuple(member for member in self._distribution.others() if member not in staged.members),
                 drill=in_drill(self._raft.state),
                 safety_copy=safety_copy,
+                warnings=() if head.unfinished_copy is None else (_DATA_BEFORE_COPY,),
             )
 
     async def _check_decryptable(self, sha256: bytes, head: Head) -> None:
@@ -538,7 +545,6 @@ def _roll_back_copy(spool: Spool, sha256: bytes, bookmark: Bookmark) -> bytes:
             "a secondary saved the snapshot while it had only a part of its primary's data; nothing was changed:"
             " restore a snapshot of the primary, or one that the secondary saved at another time"
         )
-    _log.warning("restore_uses_data_before_copy")
     return amend(spool, sha256, changes)
 
 

@@ -46,17 +46,22 @@ async def serve_snapshot(
             Response(data={"snapshot_id": snapshot_id}), request.operation, resolve_route("", path), request.id
         )
     if method in ("POST", "PUT"):
+        request = request_of(call, Operation.UPDATE, path)
         restored = await streams.restore(
-            request_of(call, Operation.UPDATE, path),
+            request,
             unpacked(_parts(receive)),
             force=path == FORCE_PATH,
             drill=query_flag(query, "drill"),
             skip_safety_copy=query_flag(query, "skip_safety_copy"),
         )
+        response = NO_CONTENT
+        if restored.warnings:
+            warned = Response(warnings=restored.warnings)
+            response = build_response(warned, request.operation, resolve_route("", path), request.id)
         if not (way_back := (restored.data or {}).get("safety_copy")):
-            return NO_CONTENT
+            return response
         # Vault's clients expect no body. The text contains a path, which may have any character.
-        return NO_CONTENT._replace(headers=((_SAFETY_COPY_HEADER, quote(way_back, safe=_UNESCAPED).encode()),))
+        return response._replace(headers=((_SAFETY_COPY_HEADER, quote(way_back, safe=_UNESCAPED).encode()),))
     if method != "GET" or path != SNAPSHOT_PATH:
         raise Unimplemented("use GET to save a snapshot and POST to restore one")
     started, archive = False, Packer()

@@ -205,6 +205,7 @@ class RestoreSnapshotResponse(_message.Message):
     UNPREPARED_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
     SAFETY_COPY_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """The log index of the restore. All earlier writes were replaced."""
     snapshot_index: _builtins.int
@@ -223,6 +224,10 @@ class RestoreSnapshotResponse(_message.Message):
 
     @_builtins.property
     def unprepared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the operator must know about the restored data."""
+
     def __init__(
         self,
         *,
@@ -233,10 +238,11 @@ class RestoreSnapshotResponse(_message.Message):
         unprepared: _abc.Iterable[_builtins.str] | None = ...,
         drill: _builtins.bool = ...,
         safety_copy: _builtins.str = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "safety_copy", b"safety_copy", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "safety_copy", b"safety_copy", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

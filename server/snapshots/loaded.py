@@ -132,6 +132,11 @@ class LoadedSnapshots:
         if isinstance(file := task.result(), HoldfastError):
             self._loads.pop(name, None)  # the next request tries again
             raise FailedPrecondition(f"the snapshot cannot be loaded: {file.message}")
+        if file.head.unfinished_copy is not None:
+            raise FailedPrecondition(
+                f"a secondary saved the snapshot {name} during a full copy from its primary, so it mixes old and new"
+                " values: choose another snapshot, or set snapshot to none to use only history"
+            )
         is_foreign = file.head.metadata.cluster_id != self._seal.status().cluster_id
         return OpenSnapshot(file, self._open_keyring(file.head), self._runtime, is_foreign=is_foreign)
 

@@ -134,7 +134,7 @@ class SnapshotPaths:
             drill=ctx.data["drill"],
             skip_safety_copy=ctx.data["skip_safety_copy"],
         )
-        return Response(data=msgspec.to_builtins(done))
+        return Response(data=msgspec.to_builtins(done), warnings=done.warnings)
 
     async def _force(self, ctx: ActionContext) -> Response:
         return await self._restore(ctx, force=True)

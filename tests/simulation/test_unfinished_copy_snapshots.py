@@ -10,8 +10,9 @@ from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.client.cli.operator.keys import decode_token
 from holdfast.cluster.replication import undo, wire
+from holdfast.cluster.replication.records import Bookmark
 from holdfast.cluster.snapshot.restore import Restorer
-from holdfast.core.request import Operation, Request
+from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 
@@ -109,12 +110,13 @@ async def save_halfway(london: Site, paris: Site) -> bytes:
         return await save(paris)
 
 
-async def restore(site: Site, content: bytes, **options: bool) -> None:
-    async def parts():
-        yield content
+async def as_parts(content: bytes):
+    yield content
 
+
+async def restore(site: Site, content: bytes, **options: bool) -> Response:
     request = Request(operation=Operation.UPDATE, path="", token=site.token)
-    await site.cluster.run(site.cluster.running_node().snapshots.restore(request, parts(), **options))
+    return await site.cluster.run(site.cluster.running_node().snapshots.restore(request, as_parts(content), **options))
 
 
 async def rebuild(site: Site, content: bytes) -> None:
@@ -180,10 +182,29 @@ def test_old_file_restores_the_data_from_before_the_copy(base: str):
         await finish_copy(paris, base)
         paris.disconnect(london)
         restored = london if base == DR else paris
-        await restore(restored, content, force=False)
+        [warning] = (await restore(restored, content, force=False)).warnings
+        assert "from before that copy" in warning
         assert await read_all(restored) == OLD
+        assert not (await restore(restored, await save(restored), force=False)).warnings
 
     run_sites(run)
+
+
+def test_kv_restore_rejects_an_old_file():
+    async def run(london: Site, paris: Site) -> None:
+        await fall_behind(london, paris, DR)
+        content = await save_halfway(london, paris)
+        request = Request(operation=Operation.UPDATE, path="", token=london.token)
+        upload = await london.cluster.run(london.cluster.running_node().snapshots.load(request, as_parts(content)))
+        with pytest.raises(FailedPrecondition, match="mixes old and new values"):
+            await london.write("sys/kv/restore", path="m0/", at="1s", snapshot=upload, recover_destroyed=True)
+
+    run_sites(run)
+
+
+@pytest.mark.parametrize("copying", [False, True])
+def test_file_without_undo_records_cannot_be_rolled_back(copying: bool):
+    assert undo.snapshot_changes(Bookmark(epoch="e", usable=True, copying=copying, whole_at=1), ()) is None
 
 
 @pytest.mark.parametrize("base", [DR, PERFORMANCE])

@@ -99,6 +99,8 @@ class NativeRaft(Dialect):
                 file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, progress=meter.show
             )
         meter.end()
+        for warning in done.warnings:
+            self.app.caution(warning)
         self.app.show_data(asdict(done) | {"file": str(file)}, lambda: _outcome(done))
 
 

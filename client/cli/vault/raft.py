@@ -114,9 +114,11 @@ class VaultRaft(Dialect):
         except OSError as problem:
             raise LocalError(f"cannot read {file}: {problem.strerror}.", field="file") from None
         with opened:
-            self.app.vault_client(wrap_ttl_s=0).send(
+            response = self.app.vault_client(wrap_ttl_s=0).send(
                 Request("write", f"{_SNAPSHOT}-force" if force else _SNAPSHOT, query, opened)
             )
+        for warning in response.warnings:
+            self.app.caution(warning)
 
 
 def _show_members(app: App) -> None:

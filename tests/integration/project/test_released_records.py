@@ -106,6 +106,7 @@ NOT_STORED: set[str] = {
     "cluster.raft.messages:ReadIndexReply",
     "cluster.raft.messages:Recovery",
     "cluster.snapshot.restore:Head",
+    "cluster.snapshot.restore:Restored",
     "server.service.checks:FailedCheck",
     "core.pipeline.submission:Submission",
     "core.request:Request",

@@ -5,9 +5,15 @@ from pathlib import Path
 from urllib.parse import unquote
 from urllib.request import Request, urlopen
 
+import msgspec
 import pytest
-from support.processes.command import Holdfast
+from support.processes.command import Holdfast, run_as_vault
 from support.processes.running import DEADLINE_S, eventually, running_cluster
+
+from holdfast.cluster.replication import records, undo
+from holdfast.cluster.snapshot.merge import read_records, write_file
+from holdfast.cluster.snapshot.spool import Spool
+from holdfast.storage.keys import frame
 
 pytestmark = pytest.mark.slow
 
@@ -58,3 +64,33 @@ def test_restore_over_http_and_the_command_name_the_copy(tmp_path: Path) -> None
         copies = client.logical.read(COPIES).data["copies"]
         for copy, text in zip(copies, (header, printed), strict=True):
             assert f"holdfast operator raft snapshot restore -force {copy['path']}" in text
+
+
+def test_both_commands_warn_that_an_unfinished_copy_was_rolled_back(tmp_path: Path) -> None:
+    with running_cluster(1) as running, running.client() as client:
+        saved = client.snapshots.save(tmp_path / "whole.hfsnap")
+        state = records.ReplicationState(role=records.Role.SECONDARY, epochs=(records.Epoch(1, "first"),))
+        halfway = dict(read_records(saved.path)) | {
+            records.REPLICATION_STATE_KEY: records.encode(state),
+            records.BOOKMARK_KEY: records.encode(records.Bookmark(epoch="first", usable=True, copying=True)),
+            undo._PREFIX + frame(bytes(16)): msgspec.msgpack.encode(undo.UndoRecord(b"s-copied", None)),
+            b"s-copied": b"a record that the copy added",
+        }
+        spool = Spool(tmp_path / "spool")
+        file = spool.path(write_file(spool, saved.info.metadata, lambda: sorted(halfway.items())))
+        environment = {
+            "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
+            "VAULT_CACERT": str(running.cluster.ca_file),
+            "VAULT_TOKEN": running.token,
+        }
+
+        def key_term() -> int:
+            return client.logical.read("sys/key-status").data["term"]
+
+        words, term = ("operator", "raft", "snapshot", "restore", str(file)), key_term()
+        as_vault = run_as_vault(environment, tmp_path, *words)
+        eventually(lambda: key_term() > term, "the key rotation, which would conflict with another restore")
+        native = Holdfast(running).run("", *words)
+        for result in (as_vault, native):
+            assert result.code == 0, result
+            assert "Warning: A secondary saved this snapshot during a full copy" in result.err
