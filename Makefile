@@ -1,9 +1,5 @@
 # Holdfast. `make help` lists the targets.
-# The distribution's Python is built with optimizations, unlike one from pyenv, and is what a node usually runs with.
-ifndef PYTHON
-PYTHON := $(shell /usr/bin/python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2> /dev/null \
-  && echo /usr/bin/python3 || echo python3)
-endif
+PYTHON ?= python$(file < .python-version)
 VENV   ?= .venv
 BIN    := $(VENV)/bin
 NODES  ?= 3
@@ -23,7 +19,7 @@ BUILD_RUST_CLIENT := CARGO_PROFILE_DEV_DEBUG=0 cargo build -q --locked --manifes
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
 NODE_EXTRAS := server,aws,azure,gcp,databases,mongodb,redis,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
-  --no-emit-find-links --allow-unsafe --no-header
+  --no-emit-find-links --allow-unsafe --no-header $(if $(UPGRADE),--upgrade)
 
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
@@ -120,7 +116,7 @@ chaos-tools: ## install missing system tools for the chaos harness (Debian; as r
 	test -z "$$missing" || { apt-get update -qq && \
 	  apt-get install -y -qq --no-install-recommends nftables iproute2 util-linux gcc libc6-dev; } > /dev/null
 
-proto: dev $(VENV)/protoc/.installed ## generate the stubs from proto/v1/*.proto (needs Python 3.11 or 3.12)
+proto: dev $(VENV)/protoc/.installed ## generate the stubs from proto/v1/*.proto
 	@$(VENV)/protoc/bin/python -m grpc_tools.protoc -Isrc --python_out=src --grpc_python_out=src \
 	  --plugin=protoc-gen-mypy=$(BIN)/protoc-gen-mypy --mypy_out=quiet:src \
 	  --plugin=protoc-gen-mypy_grpc=$(BIN)/protoc-gen-mypy_grpc --mypy_grpc_out=quiet:src \
@@ -133,7 +129,7 @@ ui/node_modules/.package-lock.json: ui/package-lock.json
 ui: ui/node_modules/.package-lock.json ## build the web UI from ui/ into gateways/ui/static (needs Node.js)
 	@cd ui && npm run --silent build
 
-lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (with Python 3.11)
+lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (UPGRADE=1 takes the latest releases)
 	@$(COMPILE) -o requirements/build.txt requirements/build.in
 	@$(COMPILE) -o requirements/proto.txt -c requirements/build.txt requirements/proto.in
 	@$(COMPILE) -o requirements/docs.txt -c requirements/build.txt requirements/docs.in
@@ -142,7 +138,7 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (wit
 	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml
 	@$(COMPILE) -o requirements/dist.txt -c requirements/dev.txt requirements/dist.in
 	@$(COMPILE) -o requirements/lowest.txt -c requirements/lowest.in pyproject.toml
-	@$(COMPILE) -o requirements/protobuf6.txt -c requirements/protobuf6.in pyproject.toml
+	@$(COMPILE) -o requirements/client.txt -c requirements/dev.txt pyproject.toml
 
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist
 	@packaging/build-wheels $(VENV) . $(DIST)

@@ -42,7 +42,7 @@ def main() -> None:
 
     signal.signal(signal.SIGUSR1, start)
     signal.signal(signal.SIGUSR2, stop)
-    threading.setprofile(count)  # Python 3.11 cannot attach to a thread that is already running
+    threading.setprofile(count)
     sys.argv[1:] = arguments
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 

@@ -27,11 +27,8 @@ def named(name: str) -> signal.Signals:
 INTERRUPTS = available("SIGINT", "SIGQUIT", "SIGBREAK")
 """The signals of the keys that end a program."""
 
-FROM_TERMINAL = INTERRUPTS + available("SIGWINCH") + (available("SIGTSTP") if hasattr(os, "waitid") else ())
-"""The signals that a terminal sends to both this process and its child, and that only the child should act on.
-
-Without waitid, which macOS has only from Python 3.13, `mirror_stops` does nothing, so Ctrl-Z must stop both.
-"""
+FROM_TERMINAL = INTERRUPTS + available("SIGWINCH", "SIGTSTP")
+"""The signals that a terminal sends to both this process and its child, and that only the child should act on."""
 
 
 def is_in_foreground() -> bool:
@@ -55,7 +52,7 @@ def mirror_stops(process: subprocess.Popen[bytes]) -> None:
 
     The parent shell sees only this process, and otherwise would not reclaim the terminal.
     """
-    if sys.platform == "win32" or not hasattr(os, "waitid"):
+    if sys.platform == "win32":
         return
     with contextlib.suppress(OSError):  # another thread reaped the child, or a sandbox lacks waitid
         while True:

@@ -11,7 +11,6 @@ accepting end reads the greeting before it admits or rejects the peer.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import enum
 import socket
 from collections import deque
@@ -218,7 +217,7 @@ class Session(asyncio.Protocol):
         """End the session immediately. Nothing more is delivered, and queued frames are lost."""
         self._end(cause, detail)
         if self._transport is not None:
-            cut(self._transport)
+            self._transport.abort()
 
     def abandon(self, cause: str, detail: str = "") -> None:
         """Abort a session whose dial failed or was cancelled.
@@ -364,12 +363,6 @@ class Session(asyncio.Protocol):
         if self.established:
             self._counters.closed[self.cause] += 1
             self._owner.session_closed(self)
-
-
-def cut(transport: asyncio.Transport) -> None:
-    """Abort a connection."""
-    with contextlib.suppress(AttributeError):  # raised by Python 3.11.2 if the transport was already closed
-        transport.abort()
 
 
 def tune(sock: Any, limits: PeerLimits) -> None:

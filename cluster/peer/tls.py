@@ -10,7 +10,6 @@ import asyncio
 import enum
 import hashlib
 import ssl
-from _ssl import ENCODING_DER
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
@@ -201,10 +200,7 @@ def of_other_cluster(transport: asyncio.Transport) -> str:
 
 def trust_anchor(transport: asyncio.Transport) -> str:
     """Return the fingerprint of the CA that verified the peer's certificate."""
-    session = transport.get_extra_info("ssl_object")
-    if hasattr(session, "get_verified_chain"):  # from Python 3.13 on
-        return fingerprint(session.get_verified_chain()[-1])
-    return fingerprint(session._sslobj.get_verified_chain()[-1].public_bytes(ENCODING_DER))  # noqa: SLF001
+    return fingerprint(transport.get_extra_info("ssl_object").get_verified_chain()[-1])
 
 
 def certificates(content: bytes) -> str:

@@ -12,20 +12,19 @@ from holdfast.proto.errors import InvalidArgument
 Token = tuple[str, str, int]
 """Kind, source text and offset. The kinds are the groups of `_TOKEN`; the end of the text has the kind "nothing"."""
 
-# All repetitions are possessive, so matching takes linear time. The alternative `(?!)` never matches: it works around a
-# bug before Python 3.11.5, where a possessive repetition resumed at the end of its last, failed attempt.
-_COMMENT = re.compile(r"\#[^\n]*+|//[^\n]*+|/\*(?:[^*]|\*(?!/)|(?!))*+\*/")
-_TRIVIA = re.compile(rf"(?:[ \t\r\n\ufeff]++|{_COMMENT.pattern}|(?!))*+")
+# All repetitions are possessive, so matching takes linear time.
+_COMMENT = re.compile(r"\#[^\n]*+|//[^\n]*+|/\*(?:[^*]|\*(?!/))*+\*/")
+_TRIVIA = re.compile(rf"(?:[ \t\r\n\ufeff]++|{_COMMENT.pattern})*+")
 _TOKEN = re.compile(
     _TRIVIA.pattern
     + r"""
     (?: (?P<mark>[{}\[\]=:,])
       | (?P<string>"(?:[^"\\\n]|\\[^\n])*+")
       | (?P<number>0[0-7]++(?![A-Za-z0-9_.])
-          |-?(?:0|[1-9][0-9]*+)(?:\.[0-9]++|(?!))?+(?:[eE][+-]?[0-9]++|(?!))?+(?![A-Za-z0-9_.]))
+          |-?(?:0|[1-9][0-9]*+)(?:\.[0-9]++)?+(?:[eE][+-]?[0-9]++)?+(?![A-Za-z0-9_.]))
       | (?P<name>[A-Za-z_][A-Za-z0-9_.-]*+)
       | (?P<document><<(?P<dash>-?)(?P<end>[A-Za-z0-9_]++)[ \t]*+\r?\n
-          (?P<lines>(?:(?![ \t]*+(?P=end)[ \t\r]*+(?:\n|\Z))[^\n]*+\n|(?!))*+)
+          (?P<lines>(?:(?![ \t]*+(?P=end)[ \t\r]*+(?:\n|\Z))[^\n]*+\n)*+)
           (?P<indent>[ \t]*+)(?P=end)(?=[ \t\r]*+(?:\n|\Z)))
       | \Z(?P<nothing>)
     )""",

@@ -49,7 +49,7 @@ class _BadRequest(Exception):
 
 
 _HEAD, _BODY, _CHUNK_SIZE, _CHUNK_DATA, _CHUNK_END, _TRAILER, _RESPONSE, _OTHER_PROTOCOL = range(8)
-"""What a connection is waiting for. Integers, because looking up the members of an Enum is slow in Python 3.11."""
+"""What a connection is waiting for. Integers, because looking up the members of an Enum is slower."""
 
 
 class _Fields(NamedTuple):

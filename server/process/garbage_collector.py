@@ -36,6 +36,9 @@ _BLOCK_BYTES = 48
 
 _NEVER = 2**31 - 1
 
+_IS_INCREMENTAL = sys.version_info < (3, 14, 5)
+"""Before Python 3.14.5, only `gc.collect(0)` leaves the old objects alone. Any other collection can scan them all."""
+
 log = structlog.stdlib.get_logger("holdfast.server.garbage_collector")
 
 
@@ -55,12 +58,12 @@ class GarbageCollector:
 
     def start(self) -> None:
         """Replace Python's schedule for the rest of the process. Call this in the event loop, after startup."""
-        gc.set_threshold(_YOUNG_OBJECTS_MAX, 0, _NEVER)
+        gc.set_threshold(0 if _IS_INCREMENTAL else _YOUNG_OBJECTS_MAX, 0, _NEVER)
         self._tick()
 
     def step(self) -> None:
         """Collect the young generations, and begin a full collection if the heap has outgrown its limit."""
-        gc.collect(1)
+        gc.collect(0 if _IS_INCREMENTAL else 1)
         self._steps += 1
         if self._steps % HEAP_CHECK_INTERVALS or self._full_collection is not None:
             return

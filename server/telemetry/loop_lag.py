@@ -139,22 +139,7 @@ class LoopLagMonitor:
     def _watch(self, loop_thread: int) -> None:
         while self._active.wait() and not self._stopped.wait(SAMPLE_S):
             if self._clock() - self._due_s > SAMPLE_S and (self._sample is None or self._sample.request is None):
-                self._sample = _sample_stack(_current_frame(loop_thread))
-
-
-def _current_frame(thread: int) -> FrameType | None:
-    """Return the event loop thread's current stack frame.
-
-    Garbage collection is disabled meanwhile, because in Python 3.11 a collection inside `sys._current_frames` can
-    deadlock the interpreter.
-    """
-    enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return sys._current_frames().get(thread)  # noqa: SLF001
-    finally:
-        if enabled:
-            gc.enable()
+                self._sample = _sample_stack(sys._current_frames().get(loop_thread))  # noqa: SLF001
 
 
 def _sample_stack(frame: FrameType | None) -> Sample:

@@ -114,7 +114,7 @@ def test_server_wheel_runs_node_and_client_only_install_connects(wheels: dict[st
     whole = Environment(tmp_path / "whole")
     whole.install("run", wheels["holdfast-secrets"], "server")
     client = Environment(tmp_path / "client")
-    client.install("protobuf6", wheels["holdfast-client"])
+    client.install("lowest", wheels["holdfast-client"])
     assert (whole.protobuf_major(), client.protobuf_major()) == (7, 6)
     with whole.development_node() as variables:
         assert whole.puts_and_gets(variables)
@@ -150,7 +150,7 @@ def test_lock_of_the_demo_cluster_issues_a_postgresql_user(wheels: dict[str, Pat
 @pytest.mark.exhaustive
 def test_overlapping_distributions_and_missing_extras_are_explained(wheels: dict[str, Path], tmp_path: Path) -> None:
     client = Environment(tmp_path / "client")
-    client.install("protobuf6", wheels["holdfast-client"])
+    client.install("lowest", wheels["holdfast-client"])
     # Over the client, as an upgrade without uninstalling would do it.
     client.pip("install", "--no-index", "--no-deps", wheels["holdfast-secrets"])
     refused = client.run("holdfastd", "--version")
@@ -171,29 +171,26 @@ def test_overlapping_distributions_and_missing_extras_are_explained(wheels: dict
 
 @pytest.mark.exhaustive
 @pytest.mark.requires("git")
-def test_client_works_with_minimum_dependency_versions_and_git_installs_work(tmp_path: Path) -> None:
+def test_git_installs_work(tmp_path: Path) -> None:
     """An install from Git has only the committed files."""
     whole = Environment(tmp_path / "whole")
     whole.install("run", f"holdfast-secrets @ git+file://localhost{ROOT}", "server")
     oldest = Environment(tmp_path / "oldest")
     oldest.install("lowest", f"holdfast-client @ git+file://localhost{ROOT}#subdirectory=packaging/client")
-    assert oldest.protobuf_major() == 5
     with whole.development_node() as variables:
         assert oldest.puts_and_gets(variables)
 
 
 @pytest.mark.exhaustive
-def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
-    wheels: dict[str, Path], tmp_path: Path
-) -> None:
-    newest = Environment(tmp_path / "newest", require("python3.14"))
-    newest.install(
-        "full", wheels["holdfast-secrets"], "server,aws,azure,gcp,databases,mongodb,redis,pkcs11,ldap,radius,age,pgp"
-    )
-    with newest.development_node() as variables:
+def test_the_newest_python_runs_the_client(wheels: dict[str, Path], tmp_path: Path) -> None:
+    """A node cannot run on it, because rocksdict has no build for it."""
+    whole = Environment(tmp_path / "whole")
+    whole.install("run", wheels["holdfast-secrets"], "server")
+    newest = Environment(tmp_path / "newest", require("python3.15"))
+    newest.install("client", wheels["holdfast-client"])
+    assert newest.protobuf_major() == 7
+    with whole.development_node() as variables:
         assert newest.puts_and_gets(variables)
-    done = newest.run("python", "-m", "support.network.tls_clients", variables={"PYTHONPATH": str(ROOT / "tests")})
-    assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.exhaustive
@@ -202,10 +199,10 @@ def test_incomplete_lock_file_is_detected(wheels: dict[str, Path], tmp_path: Pat
     shutil.copytree(ROOT / "requirements", copy / "requirements")
     (copy / "packaging").mkdir()
     shutil.copy(ROOT / "packaging/install-locked", copy / "packaging")
-    complete = (ROOT / "requirements/protobuf6.txt").read_text()
+    complete = (ROOT / "requirements/lowest.txt").read_text()
     (copy / "requirements/short.txt").write_text(re.sub(r"(?m)^pyyaml==.*\n(    .*\n)*", "", complete))
     environment = Environment(tmp_path / "environment")
-    for lock, extras, missing in (("short", "", "pyyaml"), ("protobuf6", "radius", "pyrad")):
+    for lock, extras, missing in (("short", "", "pyyaml"), ("lowest", "radius", "pyrad")):
         done = environment.try_install(lock, wheels["holdfast-secrets"], extras, copy)
         assert done.returncode == 1
         assert missing in done.stderr

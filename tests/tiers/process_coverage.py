@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from support.offline.coverage_on_kill import SAVE_AND_DIE
+from support.processes.pidfds import open_pidfd, send_signal
 
 from holdfast.client.local.node import LocalNode
 
@@ -22,9 +23,9 @@ _kill = LocalNode.kill
 
 
 def _save_and_kill_process(pid: int) -> None:
-    with contextlib.suppress(ProcessLookupError, FileNotFoundError), open(os.pidfd_open(pid)) as process:
+    with contextlib.suppress(ProcessLookupError, FileNotFoundError), open(open_pidfd(pid)) as process:
         if "State:\tT" not in Path(f"/proc/{pid}/status").read_text():  # a paused process must not resume
-            signal.pidfd_send_signal(process.fileno(), SAVE_AND_DIE)
+            send_signal(process.fileno(), SAVE_AND_DIE)
             select.select([process], [], [], _SAVE_TIMEOUT_S)
 
 

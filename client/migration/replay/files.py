@@ -7,24 +7,22 @@ import codecs
 import gzip
 import io
 import lzma
-import subprocess
 import sys
 import zlib
 from collections.abc import Iterator, Sequence
+from compression import zstd
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO, Any, cast
 
 from holdfast.client.local_errors import LocalError
-from holdfast.client.system.programs import find_installed
 
 STANDARD_INPUT = Path("-")
 
-READ_ERRORS = (OSError, EOFError, lzma.LZMAError, zlib.error)
+READ_ERRORS = (OSError, EOFError, lzma.LZMAError, zlib.error, zstd.ZstdError)
 """What reading a damaged or incomplete file raises."""
 
-_ZSTD = b"\x28\xb5\x2f\xfd"
-_OPENERS: dict[bytes, Any] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ\x00": lzma.open}
+_OPENERS: dict[bytes, Any] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ\x00": lzma.open, b"\x28\xb5\x2f\xfd": zstd.open}
 _HEAD_BYTES = 6
 
 
@@ -32,9 +30,7 @@ def check_files(files: Sequence[Path]) -> None:
     """Raise LocalError if a file cannot be opened, so that a long run does not fail at its last file."""
     for file in files:
         if file != STANDARD_INPUT and not file.is_fifo():  # opening a pipe twice would lose its content
-            with _open_binary(file) as stream:
-                if _head(stream).startswith(_ZSTD):
-                    _find_zstd(file)
+            _open_binary(file).close()
 
 
 @contextmanager
@@ -45,9 +41,7 @@ def open_log(file: Path) -> Iterator[IO[str]]:
         if not hasattr(stream, "peek"):
             stream = io.BufferedReader(cast("io.RawIOBase", stream))
         head = _head(stream)
-        if head.startswith(_ZSTD):
-            stream = stack.enter_context(_run_zstd(file))
-        elif opener := next((opener for magic, opener in _OPENERS.items() if head.startswith(magic)), None):
+        if opener := next((opener for magic, opener in _OPENERS.items() if head.startswith(magic)), None):
             stream = stack.enter_context(opener(stream))
         is_utf16 = _head(stream).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
         text = io.TextIOWrapper(stream, encoding="utf-16" if is_utf16 else "utf-8-sig", errors="replace")
@@ -64,24 +58,3 @@ def _open_binary(file: Path) -> IO[bytes]:
 
 def _head(stream: IO[bytes]) -> bytes:
     return cast("io.BufferedReader", stream).peek(_HEAD_BYTES)[:_HEAD_BYTES]
-
-
-def _find_zstd(file: Path) -> str:
-    program = find_installed("zstd")
-    if program is None or file == STANDARD_INPUT or not file.is_file():
-        raise LocalError(
-            f"{file} is compressed with Zstandard, which needs a regular file and the zstd program: install it, or"
-            " decompress the log first."
-        )
-    return program
-
-
-@contextmanager
-def _run_zstd(file: Path) -> Iterator[IO[bytes]]:
-    """Yield a file's content from the zstd program. Python has no streaming decoder before version 3.14."""
-    command = [_find_zstd(file), "--decompress", "--stdout", "--force", "--", str(file)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:  # noqa: S603
-        assert process.stdout is not None
-        yield process.stdout
-    if process.returncode:
-        raise OSError("zstd failed")

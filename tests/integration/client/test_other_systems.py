@@ -12,7 +12,7 @@ CHECK = Path(__file__).parents[2] / "clients/platform_check.py"
 
 MACOS = """
 import os, signal, sys, time
-for name in ("pidfd_open", "waitid", "memfd_create"):
+for name in ("pidfd_open", "memfd_create"):
     vars(os).pop(name, None)
 del time.CLOCK_BOOTTIME
 """

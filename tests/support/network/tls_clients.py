@@ -1,8 +1,4 @@
-"""Checks how each outbound TLS client handles valid and invalid certificates on loopback.
-
-It needs only a node's dependencies, so that another Python can run it: `python -m support.network.tls_clients` prints
-`deviations()` and exits with 1 if there are any.
-"""
+"""Checks how each outbound TLS client handles valid and invalid certificates on loopback."""
 
 import contextlib
 import ipaddress
@@ -194,7 +190,3 @@ def deviations(client: str) -> list[str]:
         if reached.is_set() != (not reason) or reason not in message:
             found.append(f"{client}, {name}: {'accepted' if reached.is_set() else 'rejected'} with {message!r}")
     return found
-
-
-if __name__ == "__main__":
-    sys.exit("\n".join(line for client in CLIENTS for line in deviations(client)) or 0)

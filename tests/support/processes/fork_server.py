@@ -26,6 +26,8 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Any, Self
 
+from support.processes.pidfds import open_pidfd
+
 from holdfast.audit_devices.common import options as audit_options
 from holdfast.client.local import node as local_node
 from holdfast.cluster.peer.settings import PeerLimits
@@ -150,7 +152,7 @@ class ForkedNode(subprocess.Popen[bytes]):
 
     def wait(self, timeout: float | None = None) -> int:
         deadline = None if timeout is None else time.monotonic() + timeout
-        pidfd = os.pidfd_open(self.pid) if self.returncode is None else None
+        pidfd = open_pidfd(self.pid) if self.returncode is None else None
         try:
             while (code := self.poll()) is None:
                 left = None if deadline is None else deadline - time.monotonic()

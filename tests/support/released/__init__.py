@@ -31,7 +31,7 @@ _SOURCES = Path(sys.prefix, "released-sources")
 
 def extract(name: str, folder: Path) -> Path:
     with tarfile.open(RELEASED / name) as archive:
-        archive.extractall(folder, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))  # from 3.11.4 on
+        archive.extractall(folder, filter="data")
     return folder
 
 

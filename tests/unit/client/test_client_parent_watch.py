@@ -7,11 +7,13 @@ import subprocess
 import sys
 import threading
 
+from support.processes.pidfds import open_pidfd, send_signal
+
 from holdfast.client.system.parent_watch import kill_on_exit
 
 PARENT = """
 import os, subprocess, sys, threading, time
-del os.pidfd_open  # as in the Linux package
+vars(os).pop("pidfd_open", None)  # as in the Linux package
 from holdfast.client.system.parent_watch import kill_on_exit
 def start():  # from a thread that ends: what it started must not end with it
     child = subprocess.Popen([sys.executable, "-I", "-S", "-c", "import time; time.sleep(300)"])
@@ -33,7 +35,7 @@ def test_children_exit_when_parent_gets_sigkill() -> None:
     parent = subprocess.Popen([sys.executable, "-c", PARENT], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert parent.stdout is not None
     assert parent.stdin is not None
-    pidfds = [os.pidfd_open(int(parent.stdout.readline())) for _ in range(2)]
+    pidfds = [open_pidfd(int(parent.stdout.readline())) for _ in range(2)]
     try:
         assert not any(ended(pidfd, 0.1) for pidfd in pidfds), "a child ended before its parent"
         parent.kill()
@@ -42,7 +44,7 @@ def test_children_exit_when_parent_gets_sigkill() -> None:
     finally:
         for pidfd in pidfds:
             if not ended(pidfd, 0):
-                signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+                send_signal(pidfd, signal.SIGKILL)
             os.close(pidfd)
         parent.stdin.close()
         parent.stdout.close()
@@ -50,7 +52,7 @@ def test_children_exit_when_parent_gets_sigkill() -> None:
 
 CROWD = """
 import os, subprocess, sys, threading, time
-del os.pidfd_open  # as in the Linux package
+vars(os).pop("pidfd_open", None)  # as in the Linux package
 from holdfast.client.system.parent_watch import kill_on_exit
 sys.setswitchinterval(1e-6)
 together = threading.Barrier(8)

@@ -16,12 +16,10 @@ def _for_short_messages() -> Any:
 
     OpenSSL's has more setup overhead, which dominates for short messages.
     """
-    for name in ("_sha2", "_sha256"):  # its name in Python 3.12 and in 3.11
-        try:
-            return import_module(name).sha256
-        except ImportError:  # built without this module
-            continue
-    return hashlib.sha256
+    try:
+        return import_module("_sha2").sha256
+    except ImportError:  # built without this module
+        return hashlib.sha256
 
 
 _sha256 = _for_short_messages()

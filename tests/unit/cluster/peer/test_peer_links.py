@@ -25,7 +25,7 @@ from support.network.peers import (
 
 from holdfast.cluster.peer.frames import RAFT_FRAME_BYTES_MAX
 from holdfast.cluster.peer.network import PeerNetwork
-from holdfast.cluster.peer.session import Opening, cut
+from holdfast.cluster.peer.session import Opening
 from holdfast.cluster.peer.tls import Kind
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.certificates.pki import issue_node
@@ -132,9 +132,9 @@ async def test_closing_connection_is_idempotent(certs: Certs, loop: str) -> None
         host, port = one.network.address.split(":")
         context = certs.context("node-2", Kind.RAFT)
         _, writer = await asyncio.open_connection(host, int(port), ssl=context, server_hostname="")
-        cut(writer.transport)
+        writer.transport.abort()
         writer.transport.close()  # as asyncio does when a dial fails late
-        cut(writer.transport)
+        writer.transport.abort()
         with contextlib.suppress(ConnectionError, ssl.SSLError):
             await writer.wait_closed()
 

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import sys
+import weakref
 from unittest.mock import call, patch
 
 from holdfast.server.process.garbage_collector import HEAP_CHECK_INTERVALS, GarbageCollector
@@ -18,7 +19,29 @@ async def test_the_oldest_generation_is_collected_only_when_the_heap_outgrows_th
                 collector.step()
                 await asyncio.sleep(0)
             assert collect.call_args_list.count(call()) == full_collections
-            assert collect.call_args_list.count(call(1)) == 2 * HEAP_CHECK_INTERVALS
+            assert collect.call_count == 2 * HEAP_CHECK_INTERVALS + full_collections
+
+
+async def test_steps_free_young_cycles_and_never_scan_old_objects() -> None:
+    class Cycle:
+        def __init__(self) -> None:
+            self.itself = self
+
+    thresholds, collector = gc.get_threshold(), GarbageCollector(cache_bytes=1 << 30)
+    try:
+        collector.start()
+        cycle = Cycle()
+        collector.step()
+        old, young = weakref.ref(cycle), weakref.ref(Cycle())
+        del cycle
+        cache = []
+        for _ in range(20):
+            cache += [[] for _ in range(25_000)]
+            collector.step()
+        assert young() is None
+        assert old() is not None
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 async def test_a_full_collection_waits_for_the_leadership_transfer() -> None:
