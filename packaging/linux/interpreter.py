@@ -1,8 +1,10 @@
-"""Writes the package's Python: `interpreter.py ARCHITECTURE DIRECTORY`. It needs micromamba and patchelf.
+"""Writes the Python of the packages and the image: `interpreter.py [--with-venv] ARCHITECTURE DIRECTORY`.
 
-The result runs from any directory. Its compiled-in paths are below `_PREFIX`, which only root can write.
+It needs micromamba and patchelf. The result runs from any directory. Its compiled-in paths are below `_PREFIX`, which
+only root can write.
 """
 
+import argparse
 import json
 import re
 import shutil
@@ -12,16 +14,19 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-_REQUIREMENTS = Path(__file__).resolve().parents[2] / "requirements"
+_ROOT = Path(__file__).resolve().parents[2]
+_REQUIREMENTS = _ROOT / "requirements"
 _PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 _PREFIX = "/usr/lib/holdfast"
-"""OpenSSL reads its CAs from `ssl` in this directory, which postinst links to the system's."""
-_STANDARD_LIBRARY = "lib/python3.11"
+"""OpenSSL reads its CAs from `ssl` in this directory, which postinst and the Containerfile link to the system's."""
+_PYTHON = f"python{(_ROOT / '.python-version').read_text().strip()}"
+_STANDARD_LIBRARY = f"lib/{_PYTHON}"
 _OMITTED = (
-    *("__pycache__", "*.orig", "config-3.*", "site-packages", "ensurepip", "venv", "lib2to3", "test", "_test*"),
+    *("__pycache__", "*.orig", "config-3.*", "site-packages", "test", "_test*"),
     *("_ctypes_test.*", "_xxtestfuzz.*", "xxlimited*", "idlelib", "tkinter", "_tkinter.*", "turtle*"),
-    *("curses", "_curses*", "readline.*", "nis.*", "_uuid.*"),  # their libraries are not bundled; uuid works without
+    *("curses", "_curses*", "readline.*", "_uuid.*"),  # their libraries are not bundled; uuid works without
 )
+_VENV_MODULES = ("ensurepip", "venv")
 _TIME_ZONES = "/usr/share/zoneinfo"
 
 Record = dict[str, Any]
@@ -46,13 +51,13 @@ def _download(architecture: str, environment: Path) -> list[Record]:
     return records
 
 
-def _copy_python(environment: Path, target: Path) -> None:
+def _copy_python(environment: Path, target: Path, omitted: tuple[str, ...]) -> None:
     shutil.copytree(
-        environment / _STANDARD_LIBRARY, target / _STANDARD_LIBRARY, ignore=shutil.ignore_patterns(*_OMITTED)
+        environment / _STANDARD_LIBRARY, target / _STANDARD_LIBRARY, ignore=shutil.ignore_patterns(*omitted)
     )
     (target / "bin").mkdir()
-    shutil.copy(environment / "bin/python3.11", target / "bin/python")
-    for name in ("python3", "python3.11"):
+    shutil.copy(environment / "bin" / _PYTHON, target / "bin/python")
+    for name in ("python3", _PYTHON):
         (target / "bin" / name).symlink_to("python")
     # As in a virtual environment, the packages in a user's ~/.local cannot replace the locked ones.
     (target / "pyvenv.cfg").write_text("include-system-site-packages = false\n")
@@ -102,15 +107,20 @@ def _write_notices(records: list[Record], target: Path) -> None:
     (target / "interpreter.cdx.json").write_text(json.dumps(bom, indent=1) + "\n")
 
 
-def write_interpreter(architecture: str, target: Path) -> None:
+def write_interpreter(architecture: str, target: Path, *, with_venv: bool) -> None:
     """Write Python, its libraries, their licenses and their bill of materials to a new directory."""
     with tempfile.TemporaryDirectory() as work:
         environment = Path(work, "python")
         records = _download(architecture, environment)
-        _copy_python(environment, target)
+        _copy_python(environment, target, _OMITTED if with_venv else _OMITTED + _VENV_MODULES)
         _copy_libraries(environment, target)
         _write_notices(records, target)
 
 
 if __name__ == "__main__":
-    write_interpreter(sys.argv[1], Path(sys.argv[2]))
+    parser = argparse.ArgumentParser()
+    parser.add_argument("architecture", choices=_PLATFORMS)
+    parser.add_argument("directory", type=Path)
+    parser.add_argument("--with-venv", action="store_true", help="keep the modules that create a virtual environment")
+    arguments = parser.parse_args()
+    write_interpreter(arguments.architecture, arguments.directory, with_venv=arguments.with_venv)

@@ -32,7 +32,7 @@ _SCHEMA = SchemaVersion.V1_6
 _CATALOGERS = "dpkg-db-cataloger,python-installed-package-cataloger"
 _WHEEL_BOMS = "*.dist-info/sboms/*.json"
 """Where a wheel declares its native libraries (PEP 770). Syft does not recognize most of these files' names."""
-_INTERPRETER_BOM = "usr/lib/holdfast/package/interpreter.cdx.json"
+_INTERPRETER_BOM = "usr/lib/holdfast/*/interpreter.cdx.json"
 _DEBIAN_ARCHITECTURES = {".x86_64": "amd64", ".aarch64": "arm64"}
 _LICENSES = [{"license": {"id": "Apache-2.0"}}]
 _MANUAL_ASSETS = ("furo", "pygments", "sphinx", "sphinx-copybutton")
@@ -64,6 +64,10 @@ def _list_native_libraries(wheel_bom: bytes) -> Iterator[Component]:
             yield {"bom-ref": purl, "purl": purl} | details
 
 
+def _list_interpreter(interpreter_bom: bytes) -> list[Component]:
+    return [{"bom-ref": component["purl"]} | component for component in json.loads(interpreter_bom)["components"]]
+
+
 def _scan_image(image: Path) -> list[Component]:
     components = _scan(f"oci-archive:{image}")
     with tarfile.open(image) as archive:
@@ -73,6 +77,8 @@ def _scan_image(image: Path) -> list[Component]:
                 for member in layer:
                     if member.isfile() and Path(member.name).match(_WHEEL_BOMS):
                         components += _list_native_libraries(_open_member(layer, member).read())
+                    elif member.isfile() and Path(member.name).match(_INTERPRETER_BOM):
+                        components += _list_interpreter(_open_member(layer, member).read())
     return components
 
 
@@ -89,8 +95,8 @@ def _scan_debian_package(package: Path) -> list[Component]:
         components = _scan(f"dir:{root}")
         for wheel_bom in Path(root).rglob(_WHEEL_BOMS):
             components += _list_native_libraries(wheel_bom.read_bytes())
-        interpreter = json.loads(Path(root, _INTERPRETER_BOM).read_text())
-    return components + [{"bom-ref": component["purl"]} | component for component in interpreter["components"]]
+        (interpreter_bom,) = Path(root).glob(_INTERPRETER_BOM)
+        return components + _list_interpreter(interpreter_bom.read_bytes())
 
 
 def _find_debian_package(rpm: Path) -> Path:

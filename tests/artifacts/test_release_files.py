@@ -36,6 +36,7 @@ COMPOSE_FILE = DIST / "compose.yaml"
 MANUAL = DIST / f"holdfast-{__version__}-manual.tar.gz"
 BOM = DIST / f"holdfast-{__version__}.cdx.json"
 DESCRIBED = {SERVER_WHEEL, CLIENT_WHEEL, *PACKAGES, *IMAGES.values(), COMPOSE_FILE, CHART, MANUAL}
+PYTHON_VERSION = (ROOT / ".python-version").read_text().strip()
 SYSTEM_LIBRARIES = r"(ld-linux-.*|lib(c|dl|m|pthread|resolv|rt|util|gcc_s|stdc\+\+|z))\.so\.\d"
 """glibc, and the packages' other dependencies."""
 
@@ -133,12 +134,20 @@ def test_bom_assigns_each_component_to_a_file() -> None:
 
 def test_bom_lists_the_debian_packages_of_the_image(image: Path, image_root: Path) -> None:
     installed = run("dpkg-query", f"--admindir={image_root}/var/lib/dpkg", "-W", "-f=${Package} ${Version}\n")
-    assert "python3-venv " in installed
+    assert "ca-certificates " in installed
     assert list_declared(image, "deb/debian") == parse_packages(installed)
 
 
 def test_bom_lists_the_python_packages_of_the_image(image: Path, image_root: Path) -> None:
     assert list_locked() <= list_declared(image, "pypi") == list_python_packages(image_root)
+
+
+def test_bom_lists_the_interpreter_of_the_image(architecture: str, image: Path, image_root: Path) -> None:
+    declared = list_declared(image, "conda")
+    assert declared == list_declared(DIST / f"holdfast_{__version__}_{architecture}.deb", "conda")
+    version = dict(declared)["python"]
+    assert version.startswith(f"{PYTHON_VERSION}.")
+    assert f"version = {version}" in (image_root / "opt/holdfast/pyvenv.cfg").read_text().splitlines()
 
 
 def test_bom_lists_the_python_packages_of_the_linux_packages(package: Path, package_root: Path) -> None:

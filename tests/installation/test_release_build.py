@@ -14,13 +14,14 @@ from support.inputs.git_repository import commit_all
 from support.pytest_plugins.prerequisites import ROOT, require
 
 BASIC_PROGRAMS = ("bash", "dirname", "git", "ls", "realpath", "sed")
+PYTHON_VERSION = (ROOT / ".python-version").read_text().strip()
 
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     """A repository with version 1.2.3 and the release's first scripts."""
     root = tmp_path / "checkout"
-    for name in ("packaging/release/build", "packaging/require-tools", ".gitignore"):
+    for name in ("packaging/release/build", "packaging/require-tools", ".gitignore", ".python-version"):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, root / name)
     (root / "src/holdfast").mkdir(parents=True)
@@ -74,8 +75,18 @@ def test_all_missing_tools_are_named_with_their_packages(checkout: Path) -> None
     error = read_rejection(checkout, TAG="v1.2.3")
     assert "micromamba is not in PATH" in error
     assert "Go is not in PATH" in error
-    assert {"buildah", "python3-venv"} <= set(error.partition("apt-get install")[2].split())
+    assert f"python{PYTHON_VERSION} is missing" in error
+    assert {"buildah", "debootstrap"} <= set(error.partition("apt-get install")[2].split())
     assert not (checkout / "dist").exists()
+
+
+@pytest.mark.parametrize(("version", "rejected"), [(PYTHON_VERSION, False), ("3.99", True)])
+def test_python_must_have_the_checkouts_version(checkout: Path, version: str, rejected: bool) -> None:
+    (checkout / ".python-version").write_text(f"{version}\n")
+    commit_all(checkout)
+    error = read_rejection(checkout, PYTHON=sys.executable)
+    assert "micromamba is not in PATH" in error
+    assert (f"is not Python {version}" in error) == rejected
 
 
 def build_wheels(clone: Path, umask: int, timezone: str) -> dict[str, str]:

@@ -20,6 +20,9 @@ ONE_MACHINE = {
     "oneReplicaPerNode": False,
     "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}},
 }
+_PYTHON = "/image/usr/lib/holdfast/python/bin/python"
+"""The image's interpreter, because the machine's is too old. start-kubernetes mounts /image."""
+
 AGE_SEAL = {
     "extraSecrets": ["seal"],
     "autoUnseal": {"type": "age", "credentials": {"identity_file": "/etc/holdfast/secrets/seal/identity"}},
@@ -179,7 +182,7 @@ class Release:
         Afterwards, the yielded list describes the requests that failed.
         """
         failures: list[str] = []
-        command = self.machine.command(f"python3 /share/traffic.py {self.host} {self.directory}/ca.crt")
+        command = self.machine.command(f"{_PYTHON} /share/traffic.py {self.host} {self.directory}/ca.crt")
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as clients:
             print(self.token, file=clients.stdin, flush=True)
             assert clients.stdout.readline(), "the clients did not start"

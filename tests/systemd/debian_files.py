@@ -13,6 +13,8 @@ from holdfast import __version__
 
 _RELEASE, _, _PATCH = __version__.rpartition(".")
 NEXT_VERSION = f"{_RELEASE}.{int(_PATCH) + 1}"
+BUNDLED_PYTHON = f"python{(ROOT / '.python-version').read_text().strip()}"
+"""The name of the package's interpreter, and of its standard library's directory."""
 NEXT_UI = "<!-- the next release -->"
 REMOVED_FILE = "gateways/ui/static/licenses.txt"
 """A file of this version's code that the next version lacks."""
@@ -63,7 +65,7 @@ def build_next_package(package: Path, directory: Path) -> Path:
     """Return a later release of the package, which differs in its version and in two files of the web UI."""
     script = f"""
         dpkg-deb --extract "$0" next
-        code=$(echo next/usr/lib/holdfast/package/lib/python3.11/site-packages/holdfast)
+        code=$(echo next/usr/lib/holdfast/package/lib/{BUNDLED_PYTHON}/site-packages/holdfast)
         sed -i 's/^__version__ = .*/__version__ = "{NEXT_VERSION}"/' $code/__init__.py
         rm $code/__pycache__/__init__.* $code/{REMOVED_FILE}
         echo '{NEXT_UI}' >> $code/gateways/ui/static/index.html

@@ -8,7 +8,7 @@ from support.pytest_plugins.prerequisites import ROOT, require
 from support.sample_plugins.binary import SECRETS
 
 from holdfast import __version__
-from systemd.debian_files import SUITES
+from systemd.debian_files import BUNDLED_PYTHON, SUITES
 from systemd.debian_host import DebianHost, share
 from systemd.package_steps import INITIALIZE, INSTALL, START, check, check_eventually, check_serves
 
@@ -78,7 +78,8 @@ def test_python_plugin_is_loaded_from_its_own_directory(machine: Machine, host: 
     host.run(f"""
         {INSTALL}
         sudo install -D -m 644 -t /opt/holdfast-plugins /share/buckets.py
-        echo 'import bz2, crypt, ctypes, lzma, pyexpat, sqlite3, uuid' | sudo tee -a /opt/holdfast-plugins/buckets.py
+        echo 'import _decimal, bz2, compression.zstd, ctypes, lzma, pyexpat, sqlite3, uuid' |
+            sudo tee -a /opt/holdfast-plugins/buckets.py
         echo 'plugins: [buckets:BucketsEngine]' | sudo tee -a /etc/holdfast/node.yaml
         printf '[Service]\\nEnvironment=PYTHONPATH=/opt/holdfast-plugins\\n' |
             sudo install -D -m 644 /dev/stdin /etc/systemd/system/holdfast.service.d/plugins.conf
@@ -120,6 +121,6 @@ def test_program_ends_when_holdfast_run_is_killed(host: DebianHost) -> None:
 def test_users_packages_do_not_replace_the_bundled_ones(host: DebianHost) -> None:
     host.run(f"""
         {INSTALL}
-        echo 'raise SystemExit("replaced")' | install -D /dev/stdin .local/lib/python3.11/site-packages/click.py
+        echo 'raise SystemExit("replaced")' | install -D /dev/stdin .local/lib/{BUNDLED_PYTHON}/site-packages/click.py
     """)
     check(host, "holdfast version", f"Holdfast v{__version__}")

@@ -6,7 +6,7 @@ import pytest
 from support.contained.machine import CommandError, Machine
 
 from holdfast import __version__
-from systemd.debian_files import NEXT_VERSION, REMOVED_FILE, find_rpm
+from systemd.debian_files import BUNDLED_PYTHON, NEXT_VERSION, REMOVED_FILE, find_rpm
 from systemd.debian_host import DebianHost, share
 from systemd.package_steps import (
     CURL,
@@ -25,7 +25,7 @@ from systemd.package_steps import (
 )
 
 RPM = "sudo rpm --nodeps"
-CODE = "/usr/lib/holdfast/current/lib/python3.11/site-packages/holdfast"
+CODE = f"/usr/lib/holdfast/current/lib/{BUNDLED_PYTHON}/site-packages/holdfast"
 
 
 @pytest.fixture(autouse=True)
