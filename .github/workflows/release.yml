@@ -22,19 +22,24 @@ jobs:
     env:
       IMAGES: amd64 arm64
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install Python from conda-forge, because Debian's is too old
+        run: |
+          version=$(cat .python-version)
+          micromamba create -q -y -p /opt/python --override-channels -c conda-forge "python=$version"
+          ln -s "/opt/python/bin/python$version" /usr/local/bin/
       - uses: actions/setup-go@v6
         with:
           go-version-file: packaging/linux/nfpm/go.mod
           cache: false
       - name: Install the build tools
-        run: apt-get update -qq && apt-get install -y -qq --no-install-recommends buildah debootstrap procps python3-dev python3-venv rpm
+        run: apt-get update -qq && apt-get install -y -qq --no-install-recommends buildah debootstrap procps python3 rpm
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Build the release, if the tag matches the version
@@ -42,7 +47,7 @@ jobs:
         env:
           TAG: ${{ github.ref_name }}
       - run: make test-dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: dist
@@ -58,7 +63,7 @@ jobs:
       id-token: write # signs the provenance
       attestations: write # stores it
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist
