@@ -2,11 +2,9 @@
 
 import csv
 import json
-import re
 import shlex
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -19,13 +17,13 @@ from support.processes.running import eventually, eventually_passes
 from support.pytest_plugins.prerequisites import ROOT
 from support.servers.moto_server import ENVIRONMENT
 
-from systemd.installations import NEW, OLD, copy_tree
+from systemd.installations import NEW, OLD, PYTHON_PREFIX, build_python, copy_tree, read_commands
 
 ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
 WORKSTATION = "10.0.0.254"
 
 _AWS = {**ENVIRONMENT, "AWS_ENDPOINT_URL": f"http://{WORKSTATION}:5000"}
-_PYTHON = f"PYTHONPATH=/share/packages exec /usr/bin/python3.{sys.version_info.minor}"
+_PYTHON = f"PYTHONPATH=/share/packages exec {PYTHON_PREFIX}/bin/python"
 _PROGRAMS = {
     "ssh": "pid=$(cat /hosts/$1.pid); shift; exec nsenter -m -p -n -i -u -C -t $pid env -i -C /root HOME=/root"
     ' PATH=/share/bin:/usr/sbin:/usr/bin sh -ec "$*"',
@@ -56,12 +54,11 @@ listen nodes
 
 def upgrade_commands(heading: str) -> str:
     """Return the first shell block below a heading of the upgrade page."""
-    page = (ROOT / "docs/operations/upgrade.md").read_text()
-    return re.search(rf"# {re.escape(heading)}\n.*?```sh\n(.*?)```", page, re.DOTALL)[1]
+    return read_commands("operations/upgrade.md", heading)
 
 
 class Hosts:
-    """Boots the hosts, which have no installation yet."""
+    """Boots the hosts, which have Python but no installation yet."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -72,9 +69,9 @@ class Hosts:
             shutil.copy(ROOT / file, machine.share)
         copy_tree(Path(find_spec("moto").origin).parents[1], machine.share / "packages")
         variables = " ".join(f"{name}={value}" for name, value in _AWS.items())
+        machine.run("for n in 1 2 3; do /share/start-host $n; done; mkdir /opt")
+        self.install(build_python(), PYTHON_PREFIX)
         machine.run(f"""
-            for n in 1 2 3; do /share/start-host $n; done
-            mkdir /opt
             cp /share/holdfast.service ~
             echo 'export PATH=/opt/holdfast/bin:$PATH {variables}' > ~/exports
             moto -H {WORKSTATION} &> ~/moto.log &
@@ -146,7 +143,7 @@ class Hosts:
     @contextmanager
     def traffic(self) -> Iterator[None]:
         """Write and read through the load balancer. No request may fail, and no write may be lost."""
-        command = self._machine.command(f"python3 -I /share/traffic.py {WORKSTATION} ~/certs/ca.crt")
+        command = self._machine.command(f"{PYTHON_PREFIX}/bin/python -I /share/traffic.py {WORKSTATION} ~/certs/ca.crt")
         clients = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         with clients:
             print(self._token(), file=clients.stdin, flush=True)

@@ -1,5 +1,6 @@
 """Builds the directories in /opt on the host, because a contained machine reaches no package index."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -7,10 +8,12 @@ import tempfile
 from pathlib import Path
 
 from support.pytest_plugins.prerequisites import ROOT, require
-from support.released import LAST_RELEASE, source_path
+from support.released import LAST_RELEASE, RELEASES
 
 from holdfast import __version__
 
+_PYTHON_VERSION = (ROOT / ".python-version").read_text().strip()
+PYTHON_PREFIX = f"/opt/python{_PYTHON_VERSION}"
 OLD = f"/opt/holdfast-{LAST_RELEASE}"
 NEW = f"/opt/holdfast-{__version__}"
 
@@ -18,29 +21,52 @@ _OPT = Path(sys.prefix) / "systemd-opt"
 """Kept between runs, so that the dependencies are installed once."""
 
 
-def build_current(command: str) -> Path:
-    """Run the manual's command in a copy of the checkout, with a private /opt. Return the installation."""
+def read_commands(page: str, heading: str) -> str:
+    """Return the first shell block below a heading of the manual."""
+    text = (ROOT / "docs" / page).read_text()
+    return re.search(rf"# {re.escape(heading)}\n.*?```sh\n(.*?)```", text, re.DOTALL)[1]
+
+
+def _run_with_private_opt(script: str, directory: str | Path) -> None:
     _OPT.mkdir(exist_ok=True)
-    script = f'mount --bind "$0" /opt; umask 022; export NEW={NEW} PYTHON=/usr/bin/python3; {command}'
+    unshare = [require("unshare"), "--mount", "--propagation=private"]
+    command = [*unshare, "sh", "-ec", f'mount --bind "$0" /opt; umask 022\n{script}', _OPT]
+    subprocess.run(command, cwd=directory, check=True)
+
+
+def build_python() -> Path:
+    """Install Python as the manual does on Debian. Return what belongs in PYTHON_PREFIX."""
+    require("micromamba")
+    directory = _OPT / Path(PYTHON_PREFIX).name
+    if not (directory / "bin/python").exists():
+        _run_with_private_opt(read_commands("getting-started/install.md", f"Python {_PYTHON_VERSION}"), ROOT)
+    return directory
+
+
+def build_current(command: str) -> Path:
+    """Run the manual's command in a copy of the checkout. Return what belongs in NEW."""
+    build_python()
     ignored = shutil.ignore_patterns(".*", "__pycache__", "*-reports", "*.egg-info", "build", "node_modules", "tests")
     with tempfile.TemporaryDirectory() as checkout:
         shutil.copytree(ROOT, checkout, symlinks=True, ignore=ignored, dirs_exist_ok=True)
-        unshare = [require("unshare"), "--mount", "--propagation=private"]
-        subprocess.run([*unshare, "sh", "-ec", script, _OPT], cwd=checkout, check=True)
+        shutil.copy(ROOT / ".python-version", checkout)
+        _run_with_private_opt(f"export NEW={NEW} PYTHON={PYTHON_PREFIX}/bin/python; {command}", checkout)
     return _OPT / Path(NEW).name
 
 
-def build_last_release(current: Path, directory: Path) -> Path:
-    """Return the last release as if it were installed directly in /opt/holdfast, with the current dependencies."""
-    copy_tree(current, directory)
-    (package,) = directory.glob("lib/*/site-packages/holdfast")
-    shutil.rmtree(package)
-    shutil.copytree(
-        source_path(LAST_RELEASE) / "holdfast", package, ignore=shutil.ignore_patterns("chaos", "__pycache__")
-    )
-    subprocess.run([directory / "bin/python", "-m", "compileall", "-q", package], check=True)
-    subprocess.run(["sed", "-i", f"1s|{NEW}|/opt/holdfast|", *directory.glob("bin/holdfast*")], check=True)
-    return directory
+def build_last_release() -> Path:
+    """Install the last release with its own script and lock, on Debian's Python, for the path /opt/holdfast."""
+    installation = _OPT / Path(OLD).name
+    if not installation.exists():
+        with tempfile.TemporaryDirectory() as checkout:
+            subprocess.run(
+                ["sh", "-ec", 'git -C "$0" archive "$1" | tar -x', ROOT, RELEASES[LAST_RELEASE]],
+                cwd=checkout,
+                check=True,
+            )
+            install = "PYTHON=/usr/bin/python3 packaging/install-locked /opt/holdfast full . server"
+            _run_with_private_opt(f"{install}; mv -T /opt/holdfast {OLD}", checkout)
+    return installation
 
 
 def copy_tree(source: Path, target: Path) -> None:

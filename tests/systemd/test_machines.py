@@ -98,8 +98,8 @@ def fail_upgrade_and_roll_back(hosts: Hosts, address: str) -> None:
     hosts.wait_for_load_balancer()
 
 
-def test_upgrade_and_rollback_fail_no_request(hosts: Hosts, current: Path, tmp_path: Path) -> None:
-    hosts.install(build_last_release(current, tmp_path / "last-release"), "/opt/holdfast")
+def test_upgrade_and_rollback_fail_no_request(hosts: Hosts) -> None:
+    hosts.install(build_last_release(), "/opt/holdfast")
     hosts.follow_tutorial("strict_rules: true\n", "strict_requests: true\n")  # which the last release lacks
     hosts.run(build_login_script())
     hosts.start_load_balancer()
