@@ -406,7 +406,7 @@ class _FileSink:
         try:
             self._destinations.check_unprotected(path, "file_path")
             descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-        except (OSError, FailedPrecondition):
+        except OSError, FailedPrecondition:
             return False
         try:
             return stat.S_ISREG(os.fstat(descriptor).st_mode) and is_audit_log(descriptor)

@@ -199,7 +199,7 @@ def _authorization(path: str, destinations: Destinations) -> str:
             raise FileNotFoundError
         with Path(path).open(encoding="ascii") as file:
             value = file.read(2 * _AUTHORIZATION_BYTES_MAX).strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise FailedPrecondition("authorization_file cannot be read on this node") from None
     if not value or len(value) > _AUTHORIZATION_BYTES_MAX or not value.isprintable():
         raise FailedPrecondition("authorization_file must contain one line: the value of the Authorization header")

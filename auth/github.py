@@ -279,7 +279,7 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
         spelled = [str(team[key]) for team in teams for key in ("name", "slug")]
         names = {user_team for name in spelled for user_team in (name.lower(), name)}
         return Member(str(who["login"]), tuple(sorted(names)), int(who["id"]))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise Rejected(f"{_WHO} returned an unexpected response: check base_url") from None
 
 
@@ -313,7 +313,7 @@ def _get(url: str, token: str) -> Any:
         raise
     try:
         return None if response is None else json.loads(response)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Rejected(f"{_WHO} returned a response that is not JSON") from None
 
 

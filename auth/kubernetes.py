@@ -318,7 +318,7 @@ def _read_metadata(host: str, ca_pem: str, reviewer: str, path: str, field: str)
     document = fetch_json(_WHO, url, ca_pem, "", (("Authorization", f"Bearer {reviewer}"),))
     try:
         return msgspec.convert(document["metadata"].get(field) or {}, dict[str, str])
-    except (KeyError, AttributeError, msgspec.ValidationError):
+    except KeyError, AttributeError, msgspec.ValidationError:
         raise Rejected(f"{_WHO} returned malformed {field}") from None
 
 

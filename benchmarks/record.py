@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import median
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -15,8 +15,6 @@ from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.machine import Machine
 from holdfast.benchmarks.servers.contract import WITH_WORKERS
 from holdfast.benchmarks.workloads.contract import Plan
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -339,7 +337,7 @@ def from_json(data: bytes) -> Record:
     return decode(data, Record)
 
 
-def decode(data: bytes, kind: type[T]) -> T:
+def decode[T](data: bytes, kind: type[T]) -> T:
     """Decode the output of `to_json` as this type. Raises ValueError."""
     return msgspec.json.decode(data, type=kind, dec_hook=_decode_hook)
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -17,8 +17,6 @@ from holdfast.benchmarks.runner import open_runner, timed
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.client import Client, ClientConfig
-
-T = TypeVar("T")
 
 TARGET_S = 60.0
 TARGET_TOKENS = 100_000
@@ -119,7 +117,7 @@ def _remove(client: Client) -> Mapping[str, Any]:
     return status
 
 
-def _time_with_reads(reader: Client, work: Callable[[], T]) -> tuple[T, float, str]:
+def _time_with_reads[T](reader: Client, work: Callable[[], T]) -> tuple[T, float, str]:
     """Return the work's result, its seconds, and the cells for the reads during it."""
     stop = threading.Event()
 

@@ -86,7 +86,7 @@ def commit() -> str:
             text=True,
             check=True,
         )
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "unknown"
     return name.stdout.strip() + (" with changes" if changes.stdout.strip() else "")
 

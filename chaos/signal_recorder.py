@@ -58,7 +58,7 @@ class SignalRecorder:
     def _record_scrape(self, site: World, node: Node) -> None:
         try:
             page = scrape(site, node)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             samples = {"up": 0.0}
         else:
             samples = {key: value for key, value in page.items() if key.partition("{")[0] in self._metric_names}
@@ -83,7 +83,7 @@ def _check_health(connection: VaultConnection) -> tuple[bool, str]:
         if error.status == DR_SECONDARY_STATUS:
             return True, "dr_secondary"
         return False, error.body.get("reason") or error.body.get("state") or str(error)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False, "no response"
     return True, ""
 
@@ -95,6 +95,6 @@ def _read(connection: VaultConnection, token: str) -> Read:
         return Read.DENIED if error.status in (HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS) else Read.FAILED
     except TimeoutError:
         return Read.TIMED_OUT
-    except (OSError, HTTPException, errors.NotFound):
+    except OSError, HTTPException, errors.NotFound:
         return Read.FAILED
     return Read.SERVED

@@ -58,7 +58,7 @@ class VaultConnection:
         try:
             with self._http.getresponse() as response:
                 payload = response.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.close()
             raise
         if response.status == http.HTTPStatus.NOT_FOUND:

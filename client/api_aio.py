@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Protocol, TypeVar, cast
 
 from holdfast.client import api, api_operators
 from holdfast.client.api import Results
@@ -17,7 +17,6 @@ from holdfast.client.results import KvEvent, KvSecret
 if TYPE_CHECKING:
     from holdfast.client.watch_aio import AsyncKvWatch
 
-P = ParamSpec("P")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -38,7 +37,9 @@ def documented_as(blocking: Callable[..., Any]) -> Callable[[F], F]:
     return decorate
 
 
-def awaited(blocking: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
+def awaited[**P, T](
+    blocking: Callable[Concatenate[Any, P], T],
+) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
     """Return an async version of a blocking API method that makes exactly one call."""
 
     @functools.wraps(blocking)

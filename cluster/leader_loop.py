@@ -76,7 +76,7 @@ class LeaderLoop:
             try:
                 await self._pause(pause_s)
                 pause_s, backoff_s = await self._step(), PAUSE_S
-            except (Unavailable, Overloaded, OutcomeUnknown, Conflict):
+            except Unavailable, Overloaded, OutcomeUnknown, Conflict:
                 pause_s = PAUSE_S  # sealed, deposed, overloaded or in a race: the next leader or step continues
             except Exception as error:
                 if is_local_damage(error):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 PATH = "sys/azure-vault"
 ROLE_PREFIX = "key-vault-"
@@ -90,10 +90,7 @@ class VaultState:
         )
 
 
-_Record = TypeVar("_Record", VaultMount, VaultRole, VaultState)
-
-
-def _parse(kind: type[_Record], data: Mapping[str, Any]) -> _Record:
+def _parse[Record: (VaultMount, VaultRole, VaultState)](kind: type[Record], data: Mapping[str, Any]) -> Record:
     return kind(**{field.name: data[field.name] for field in fields(kind)})
 
 

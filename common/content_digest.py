@@ -35,7 +35,7 @@ def normalize_credentials(data: Mapping[str, Any]) -> dict[str, Any]:
     try:
         fields = json.loads(key_file) if isinstance(key_file, str) else key_file
         return {**data, "credentials": f"{fields['client_email']} {fields['private_key']}"}
-    except (ValueError, KeyError, TypeError):  # a plugin's parameter of the same name
+    except ValueError, KeyError, TypeError:  # a plugin's parameter of the same name
         return dict(data)
 
 

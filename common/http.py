@@ -548,7 +548,7 @@ class _RecordingReader(io.RawIOBase):
             raise _WouldBlock
         try:
             count = self._socket.recv_into(buffer, min(len(buffer), room))
-        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError:
             raise _WouldBlock from None
         self._received += buffer[:count]
         return count

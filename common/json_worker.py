@@ -14,11 +14,9 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.common import json_codec
-
-T = TypeVar("T")
 
 _Queue = deque[tuple[Future[Any], Callable[[], Any]]]
 
@@ -27,17 +25,17 @@ _JOBS: _Queue = deque()
 _LARGEST_TEXTS: _Queue = deque()
 
 
-async def run(function: Callable[..., T], /, *args: Any) -> T:
+async def run[T](function: Callable[..., T], /, *args: Any) -> T:
     """Call a function in the thread. If the caller is cancelled while it waits, the function is not called."""
     return await _submit(_JOBS, partial(function, *args))
 
 
-async def run_if(expensive: bool, function: Callable[..., T], /, *args: Any) -> T:  # noqa: FBT001
+async def run_if[T](expensive: bool, function: Callable[..., T], /, *args: Any) -> T:  # noqa: FBT001
     """Call a function in the thread if it is expensive, and otherwise directly, without yielding to the event loop."""
     return await run(function, *args) if expensive else function(*args)
 
 
-async def parse(text: bytes, parser: Callable[..., T], /, *args: Any) -> T:
+async def parse[T](text: bytes, parser: Callable[..., T], /, *args: Any) -> T:
     """Call a function that parses `text`, in the thread if the text has many values."""
     values = json_codec.estimate_values(text) if len(text) > json_codec.MANY_VALUES else 0
     if values <= json_codec.MANY_VALUES:
@@ -45,7 +43,7 @@ async def parse(text: bytes, parser: Callable[..., T], /, *args: Any) -> T:
     return await _submit(_LARGEST_TEXTS if values > json_codec.VERY_MANY_VALUES else _JOBS, partial(parser, *args))
 
 
-def _submit(queue: _Queue, job: Callable[[], T]) -> asyncio.Future[T]:
+def _submit[T](queue: _Queue, job: Callable[[], T]) -> asyncio.Future[T]:
     result = Future[T]()
     queue.append((result, job))
     _THREAD.submit(_run_next)

@@ -44,7 +44,7 @@ class _Queue:
 _queues: dict[Hashable, _Queue] = {}
 
 
-async def run_for_path(
+async def run_for_path[T](
     key: Hashable,
     function: Callable[[], T],
     *,
@@ -68,7 +68,9 @@ async def run_for_path(
         raise
 
 
-def call_for_path(key: Hashable, function: Callable[[], T], timeout_s: float = STALL_S, *, linger_s: float = 0.0) -> T:
+def call_for_path[T](
+    key: Hashable, function: Callable[[], T], timeout_s: float = STALL_S, *, linger_s: float = 0.0
+) -> T:
     """Block for a short call, such as `stat`. Raises TimeoutError, at once if an earlier call is already that late."""
     with _lock:
         queue = _queues.get(key)
@@ -101,7 +103,7 @@ class _OneCall(Executor):
         return self.call
 
 
-def _submit(key: Hashable, function: Callable[[], T], threads_max: int, linger_s: float = 0.0) -> Future[T]:
+def _submit[T](key: Hashable, function: Callable[[], T], threads_max: int, linger_s: float = 0.0) -> Future[T]:
     call: Future[T] = Future()
     with _lock:
         queue = _queues.get(key) or _Queue()

@@ -178,7 +178,7 @@ def _address(host: str) -> IpAddress | None:
         if ":" in host:
             return unmapped(ipaddress.IPv6Address(host.partition("%")[0]))
         return ipaddress.IPv4Address(socket.inet_aton(host))  # resolvers also accept forms such as 0x7f.1
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

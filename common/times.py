@@ -35,7 +35,7 @@ def parse_time(text: str, now: datetime, *, local: bool = False) -> datetime:
     try:
         if len(text) <= _CHARS_MAX and (moment := _parse(text, now, local=local)).year in _YEARS:
             return moment.astimezone(UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass
     raise InvalidTime(f"must be a time such as {EXAMPLES}")
 
@@ -84,7 +84,7 @@ def _parse_zone(name: str) -> tzinfo | None:
     if "/" in name:  # abbreviations such as CST and IST have several meanings
         try:
             return ZoneInfo(name)
-        except (ZoneInfoNotFoundError, OSError):
+        except ZoneInfoNotFoundError, OSError:
             pass
     raise InvalidTime(
         "has an unknown or ambiguous time zone: use UTC, an offset such as +01:00, or a name such as Europe/Paris"

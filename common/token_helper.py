@@ -59,11 +59,11 @@ def find_token_helper(
     config = Path(os.path.expanduser(environment.get("VAULT_CONFIG_PATH") or home / ".vault"))
     try:
         items = parse(config.read_text(errors="replace")).items
-    except (FileNotFoundError, IsADirectoryError):
+    except FileNotFoundError, IsADirectoryError:
         return None
     except OSError as problem:
         raise error(f"cannot read {config}: {problem.strerror}.") from None
-    except (HclError, InvalidArgument):
+    except HclError, InvalidArgument:
         raise error(f'{config} is not valid HCL. It should be empty, or {_KEY} = "PATH".') from None
     for key in dict.fromkeys(item.key for item in items if item.key != _KEY):
         caution(f"{config} has the unknown key {key!r}, which is ignored. Without {_KEY}, the token is in a file.")

@@ -26,17 +26,16 @@ class BoundedLoader(yaml.SafeLoader):
     def fetch_more_tokens(self) -> None:
         try:
             super().fetch_more_tokens()
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise _error("invalid escape or number", self.get_mark()) from None
 
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
         if self._depth >= DEPTH_MAX and parent is not None:
             raise _error(_TOO_DEEP, parent.start_mark)
         is_alias = self.check_event(yaml.AliasEvent)
         self._depth += 1
         node = super().compose_node(parent, index)
         self._depth -= 1
-        assert node is not None
         if not is_alias:
             self._extents[node] = self._measure(node)
         elif node not in self._extents:
@@ -58,7 +57,7 @@ class BoundedLoader(yaml.SafeLoader):
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:  # noqa: FBT001
         try:
             return super().construct_object(node, deep=deep)
-        except (ValueError, OverflowError, LookupError, AttributeError, TypeError):
+        except ValueError, OverflowError, LookupError, AttributeError, TypeError:
             raise _error("invalid date, number or tagged value; quote it if it is text", node.start_mark) from None
 
 

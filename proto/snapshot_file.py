@@ -264,7 +264,7 @@ _NUMBERS = ("index", "term", "cluster_time_ms", "content_bytes")
 def _decode_metadata(encoded: bytes, *, streamed: bool) -> SnapshotMetadata:
     try:
         metadata = json.loads(encoded)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise _damaged("its metadata is") from None
     if streamed and isinstance(metadata, dict):
         metadata |= unknown_totals()

@@ -45,7 +45,7 @@ def decode(record: bytes | None, set_id: str) -> EncryptedUnsealKeys:
             fingerprints=tuple(fields["fingerprints"]),
             keys=tuple(fields["keys"]),
         )
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         raise FailedPrecondition("the stored unseal keys are damaged: read them from another backup") from None
     if keys.set_id != set_id:
         raise NotFound(

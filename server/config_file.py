@@ -251,7 +251,7 @@ def _remove_setting(document: dict[str, Any], field: str) -> bool:
         for key in parents:
             section = section[int(key) if isinstance(section, list) else key]
         del section[last]  # fails for an entry of a list, whose removal would shift the positions in later messages
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return False
     return True
 

@@ -63,7 +63,7 @@ async def run(
             undo_reload()
     except Fatal as error:
         return fatal_exit(error)
-    except (ConfigError, HoldfastError):
+    except ConfigError, HoldfastError:
         raise
     except Exception:
         log.critical("the node failed in a way that was not foreseen, and stops", exc_info=True)

@@ -6,7 +6,6 @@ It is a type prefix followed by the base64url of the msgpack fields and a 4-byte
 from __future__ import annotations
 
 import hashlib
-from typing import TypeVar
 
 import msgspec
 
@@ -16,8 +15,6 @@ from holdfast.storage.decoding import MALFORMED
 
 _CHECK_BYTES = 4
 
-T = TypeVar("T")
-
 
 def encode(prefix: str, token: msgspec.Struct) -> str:
     """Return the token's printable form."""
@@ -25,7 +22,7 @@ def encode(prefix: str, token: msgspec.Struct) -> str:
     return prefix + encode_unpadded(body + _check(body))
 
 
-def decode(line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, field: str) -> T:
+def decode[T](line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, field: str) -> T:
     """Parse a printed token. Raises InvalidArgument, without quoting the token, if it is malformed.
 
     what, field: the token's name and the parameter's name, for error messages.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 import msgspec
 
@@ -16,14 +16,12 @@ MALFORMED = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 FORMAT = 1
 """The format version of every record: its `format` field if it has one, or else its leading byte."""
 
-T = TypeVar("T")
-
 
 @overload
-def decode_record(record: bytes, kind: type[T], what: str) -> T: ...
+def decode_record[T](record: bytes, kind: type[T], what: str) -> T: ...
 @overload
-def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None: ...
-def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None:
+def decode_record[T](record: bytes | None, kind: type[T], what: str) -> T | None: ...
+def decode_record[T](record: bytes | None, kind: type[T], what: str) -> T | None:
     """Decode a stored record, passing None through. `what` names the record in errors. Raises BadRecord."""
     if record is None:
         return None
@@ -36,7 +34,7 @@ def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None:
     return decoded  # type: ignore[no-any-return]
 
 
-def decode_vital(record: bytes, kind: type[T], what: str) -> T:
+def decode_vital[T](record: bytes, kind: type[T], what: str) -> T:
     """Decode a record of the seal or of replication, without which a node cannot run safely. Raises Corruption."""
     try:
         return decode_record(record, kind, what)
@@ -46,7 +44,7 @@ def decode_vital(record: bytes, kind: type[T], what: str) -> T:
         raise Corruption(f"{error.message}: restore this node from its peers or a snapshot") from None
 
 
-def decode_message(message: bytes, kind: type[T], what: str) -> T:
+def decode_message[T](message: bytes, kind: type[T], what: str) -> T:
     """Decode a message from another node. `what` names the message in errors. Raises InvalidArgument."""
     try:
         return msgspec.msgpack.decode(message, type=kind)
@@ -59,7 +57,7 @@ def encode_after_format(record: msgspec.Struct) -> bytes:
     return bytes((FORMAT,)) + msgspec.msgpack.encode(record)
 
 
-def decode_after_format(stored: bytes, kind: type[T], what: str) -> T:
+def decode_after_format[T](stored: bytes, kind: type[T], what: str) -> T:
     """Decode the result of `encode_after_format`. `what` names the record in errors. Raises Corruption."""
     if stored[:1] != bytes((FORMAT,)):
         form = stored[0] if stored else "none"
@@ -67,7 +65,7 @@ def decode_after_format(stored: bytes, kind: type[T], what: str) -> T:
     return decode_vital(stored[1:], kind, what)
 
 
-def decode_request_state(stored: bytes, kind: type[T], what: str) -> T:
+def decode_request_state[T](stored: bytes, kind: type[T], what: str) -> T:
     """Like `decode_after_format`, for a record that only requests need. Raises BadRecord."""
     try:
         return decode_after_format(stored, kind, what)

@@ -87,7 +87,7 @@ def decrypt_all(
             if cipher is None or header[:_TERM_END] != form:
                 form, cipher = header[:_TERM_END], cipher_of(term_of(envelope))
             opened.append(cipher.decrypt(header[_TERM_END:], envelope[_HEADER_END:], header + key))
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         assert cipher is not None
         assert envelope is not None
         decrypt(cipher, key, envelope)  # raises the specific error

@@ -123,7 +123,7 @@ def _check_encoding(path: Path) -> None:
         return
     try:
         raw_mode = json.loads(config.read_bytes())["raw_mode"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         config.unlink()  # truncated: rocksdict writes a new one, and the marker file proves the encoding
         return
     if raw_mode is not True:

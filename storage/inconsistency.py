@@ -17,7 +17,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from json import JSONDecodeError
-from typing import TypeVar
 
 import msgspec
 
@@ -26,8 +25,6 @@ from holdfast.storage.bad_records import BadRecord, MissingRecord, NewerRecord, 
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of
-
-T = TypeVar("T")
 
 SUSPECT_ERRORS = (Corruption, LookupError, AssertionError, AttributeError, TypeError, ValueError)
 """What code may raise when it combines records from before and after another write."""
@@ -80,7 +77,7 @@ def digest_of(record: bytes | None) -> bytes:
     return b"" if record is None else hashlib.sha256(record).digest()
 
 
-async def checked(txn: Transaction, work: Awaitable[T], report: Report) -> T:
+async def checked[T](txn: Transaction, work: Awaitable[T], report: Report) -> T:
     """Await work that reads through `txn`. Raises TornRead and Inconsistent in place of BadRecord."""
     try:
         return await work
@@ -90,7 +87,7 @@ async def checked(txn: Transaction, work: Awaitable[T], report: Report) -> T:
     raise verdict  # outside the handler, so that it does not retain the record
 
 
-async def checked_job(txn: Transaction, work: Awaitable[T], report: Report) -> T:
+async def checked_job[T](txn: Transaction, work: Awaitable[T], report: Report) -> T:
     """Like `checked`, for a background job: an item under `isolated` fails alone, and the job continues."""
     txn.on_skipped = report
     return await checked(txn, work, report)

@@ -21,7 +21,6 @@ from __future__ import annotations
 import hmac
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 from cryptography.exceptions import InvalidTag
@@ -71,9 +70,6 @@ class LinkHeader(msgspec.Struct, frozen=True, array_like=True):
     owner: bytes
     key_id: bytes
     secrets: int
-
-
-H = TypeVar("H", Header, LinkHeader)
 
 
 class Wrapping(Redacted, frozen=True, kw_only=True):
@@ -224,7 +220,7 @@ def _prefix(format_byte: bytes, header: Header | LinkHeader) -> bytes:
     return format_byte + len(encoded).to_bytes(_LENGTH_END - 1, "big") + encoded
 
 
-def _parse(blob: bytes, kind: type[H]) -> tuple[H, int]:
+def _parse[H: (Header, LinkHeader)](blob: bytes, kind: type[H]) -> tuple[H, int]:
     """Return the header and the offset after it. Raises Corruption."""
     end = _LENGTH_END + int.from_bytes(blob[1:_LENGTH_END], "big")
     return decode_vital(blob[_LENGTH_END:end], kind, "the header of the stored keyring"), end

@@ -38,7 +38,7 @@ def decrypt_segment(cipher: AESSIV, parent_key: bytes, segment: bytes) -> str:
         raise Corruption(f"an encrypted name has the wrong length ({len(segment)} bytes): {_ADVICE}")
     try:
         return cipher.decrypt(segment[2:], [parent_key]).decode()
-    except (InvalidTag, UnicodeDecodeError):
+    except InvalidTag, UnicodeDecodeError:
         # Not chained: a decoding error carries the bytes it failed on.
         raise Corruption(
             f"an encrypted name fails authentication (changed, moved, or from another cluster): {_ADVICE}"

@@ -42,7 +42,7 @@ def count_earlier_lines(descriptor: int) -> int:
     line = os.pread(descriptor, LINE_BYTES_MAX, 0).partition(b"\n")[0]
     try:
         return int(json.loads(line)["chain"]["seq"]) - 1
-    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+    except ValueError, KeyError, TypeError, OverflowError, RecursionError:
         return 0
 
 
@@ -51,7 +51,7 @@ def _ends_with_own_entry(descriptor: int) -> bool:
     complete_lines = os.pread(descriptor, LINE_BYTES_MAX, start).rpartition(b"\n")[0]
     try:
         entry = json.loads(complete_lines.rpartition(b"\n")[2])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(entry, dict) and _is_chain(entry.get("chain"))
 
@@ -72,7 +72,7 @@ def _begins_as_log(descriptor: int) -> bool:
         return _PARTIAL_ENTRY.match(line) is not None  # a crash interrupted the first write
     try:
         entry = json.loads(line[line.index(b"{") :])  # Vault's `prefix` option puts text before the entry
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _VAULT_XML_ENTRY.search(line[:_PROBE_BYTES]) is not None
     if isinstance(chain := entry.get("chain"), dict):
         return _is_chain(chain)

@@ -48,7 +48,7 @@ def tls_context(ca_file: str) -> ssl.SSLContext:
         if ca_file and not Path(ca_file).is_file():  # reading a pipe or a device could block the node
             raise FileNotFoundError
         context = client_context(cafile=ca_file or None)
-    except (OSError, ssl.SSLError):
+    except OSError, ssl.SSLError:
         raise FailedPrecondition("ca_file cannot be read on this node, or contains no certificate") from None
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     return context

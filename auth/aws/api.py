@@ -9,7 +9,7 @@ import functools
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -21,8 +21,6 @@ from holdfast.core.outbound.failures import is_outage, transport_error
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, NotAttempted, Rejected, Unreachable
-
-T = TypeVar("T")
 
 TIMEOUT_S = 5
 
@@ -147,7 +145,7 @@ def delete_access_key(access: Access, key_id: str, until: Deadline) -> None:
         raise Rejected("IAM rejected the deletion of the previous access key") from None
 
 
-def _call_aws(access: Access, find: Callable[[Any], T], unknown: str) -> T:
+def _call_aws[T](access: Access, find: Callable[[Any], T], unknown: str) -> T:
     client, errors = _client(access)
     from botocore.parsers import ResponseParserError
 
@@ -165,7 +163,7 @@ def _call_aws(access: Access, find: Callable[[Any], T], unknown: str) -> T:
         raise transport_error(error, f"{access.service} cannot be reached: {describe_failure(error)}") from None
     except errors.BotoCoreError as error:
         raise NotAttempted(f"{access.service} cannot be called ({type(error).__name__}): check config/client") from None
-    except (ResponseParserError, KeyError):
+    except ResponseParserError, KeyError:
         raise Rejected(f"{access.service} returned an unexpected response: check config/client") from None
 
 

@@ -53,7 +53,7 @@ def verify_document(data: Mapping[str, Any], certificates: Sequence[str]) -> Doc
         raise LoginRejected("no certificate in config/certificate verifies the identity document")
     try:
         document = msgspec.convert(json.loads(presented.content), Document)
-    except (ValueError, RecursionError, msgspec.ValidationError):
+    except ValueError, RecursionError, msgspec.ValidationError:
         raise LoginRejected("the identity document is malformed") from None
     return document
 
@@ -71,6 +71,6 @@ def _has_signed(pem: str, presented: signed_message.Signed) -> bool:
             key.verify(presented.signature, presented.covered, presented.algorithm)
         else:
             return False
-    except (InvalidSignature, UnsupportedAlgorithm):
+    except InvalidSignature, UnsupportedAlgorithm:
         return False
     return True

@@ -41,7 +41,7 @@ def read(message: bytes) -> Signed:
         if end != len(message):
             raise ValueError("the PKCS#7 message has trailing data")
         return _signed(root)
-    except (IndexError, KeyError):
+    except IndexError, KeyError:
         raise ValueError("the PKCS#7 message is truncated, or uses an unsupported algorithm") from None
 
 

@@ -80,7 +80,7 @@ def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collec
         url = urlsplit(_decoded(data["iam_request_url"]).decode())
         body = _decoded(data["iam_request_body"])
         headers = _headers(data["iam_request_headers"])
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         raise LoginRejected("the signed request is malformed") from None
     if data["iam_http_request_method"].upper() != "POST" or url.path not in ("", "/") or url.query or url.fragment:
         raise LoginRejected("the signed request is not a POST of / without a query")

@@ -6,7 +6,7 @@ Entries of the role tag deny list never expire, so its paths exist only for Vaul
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -47,10 +47,7 @@ class DenyListTidy(msgspec.Struct, frozen=True, kw_only=True):
     disable_periodic_tidy: Annotated[bool, Boolean(no_effect(_NEVER_EXPIRES))] = False
 
 
-T = TypeVar("T", AccessListTidy, DenyListTidy)
-
-
-def _settings(kind: type[T], name: str) -> Settings[T]:
+def _settings[T: (AccessListTidy, DenyListTidy)](kind: type[T], name: str) -> Settings[T]:
     async def make(ctx: HandlerContext, view: StorageView, before: T | None) -> T:  # noqa: ARG001
         return updated(before or kind, ctx.data)
 

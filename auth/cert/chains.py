@@ -96,7 +96,7 @@ def find_defect(authority: x509.Certificate) -> str:
     """Return why a CA cannot be part of a client's chain, or ""."""
     try:
         key = authority.public_key()
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         return "its key type is not supported"
     if isinstance(key, dsa.DSAPublicKey) or (isinstance(key, rsa.RSAPublicKey) and key.key_size < 2048):
         return "its key is DSA, or RSA with fewer than 2048 bits"

@@ -229,7 +229,7 @@ def is_signed_by(found: x509.CertificateRevocationList, issuer: x509.Certificate
     """Return whether a CA's key signed a CRL."""
     try:
         return found.is_signature_valid(issuer.public_key())  # type: ignore[arg-type]
-    except (TypeError, UnsupportedAlgorithm):
+    except TypeError, UnsupportedAlgorithm:
         return False
 
 
@@ -289,7 +289,7 @@ def is_good(
             if status is ocsp.OCSPCertStatus.UNKNOWN:
                 raise Rejected(f"{_WHO_ANSWERS} does not know the certificate")
             return status is ocsp.OCSPCertStatus.GOOD
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         raise Rejected(f"the response of {_WHO_ANSWERS} is malformed") from None
     raise Rejected(f"the response of {_WHO_ANSWERS} does not cover the certificate")
 
@@ -302,7 +302,7 @@ def _check_signature(
     for signer in (issuer, *trusted, *charged):
         try:
             _verify(signer.public_key(), response)
-        except (InvalidSignature, TypeError):
+        except InvalidSignature, TypeError:
             continue
         return
     raise Rejected(f"the response of {_WHO_ANSWERS} is not signed by the CA or an authorized responder")
@@ -313,7 +313,7 @@ def _is_authorized_responder(responder: x509.Certificate, issuer: x509.Certifica
         return False
     try:
         usage = responder.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    except (x509.ExtensionNotFound, ValueError, TypeError):
+    except x509.ExtensionNotFound, ValueError, TypeError:
         return False
     is_current = responder.not_valid_before_utc <= now <= responder.not_valid_after_utc
     return is_current and ExtendedKeyUsageOID.OCSP_SIGNING in usage

@@ -117,7 +117,7 @@ async def query_json(
 def _decode(who: str, response: bytes | None) -> dict[str, Any]:
     try:
         document = {} if response is None else json.loads(response)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Rejected(f"{who} returned a response that is not JSON") from None
     if not isinstance(document, dict):
         raise Rejected(f"{who} returned JSON that is not an object")

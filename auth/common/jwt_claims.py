@@ -143,11 +143,12 @@ def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> di
     problem = "no key matches the JWT"
     for key in keys:
         try:
+            if (algorithm := jwt.get_unverified_header(token).get("alg")) not in (algorithms or ALGORITHMS):
+                raise LoginRejected("the JWT's algorithm is not allowed")
             return dict(
                 jwt.decode(
                     token,
-                    key,
-                    algorithms=list(algorithms or ALGORITHMS),
+                    jwt.Key.load(key, str(algorithm)),
                     options={
                         "verify_signature": True,
                         "verify_exp": False,
@@ -160,11 +161,9 @@ def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> di
                     },
                 )
             )
-        except jwt.InvalidAlgorithmError:
-            problem = "the JWT's algorithm is not allowed"
         except jwt.InvalidSignatureError:
             problem = "the JWT's signature is invalid"
-        except (jwt.PyJWTError, TypeError, ValueError):
+        except jwt.PyJWTError, TypeError, ValueError:
             problem = "the JWT is malformed, or no key matches it"
     raise LoginRejected(problem)
 

@@ -189,7 +189,7 @@ def read_public_key(pem: str, field: str = "jwt_validation_pubkeys") -> Any:
         if b"BEGIN CERTIFICATE" in encoded:
             return load_pem_x509_certificate(encoded).public_key()
         return load_pem_public_key(encoded)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise InvalidArgument(
             f"an entry of {field} is not a PEM-encoded public key or certificate", field=field
         ) from None
@@ -217,7 +217,7 @@ def _key_id(token: str) -> str:
     """Return the key ID in a JWT's header, or "". The payload is parsed during verification. Raises LoginRejected."""
     try:
         key_id = json.loads(decode_unpadded(token.partition(".")[0], strict=False)).get("kid", "")
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         raise LoginRejected("the JWT is malformed") from None
     return key_id if isinstance(key_id, str) else ""
 

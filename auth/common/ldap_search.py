@@ -307,7 +307,7 @@ def set_bind_password(directory: Directory, until: Deadline) -> None:
                 is_sent, change = True, [(library.MODIFY_REPLACE, [directory.next_bindpass.encode()])]
                 try:
                     connection.modify(directory.binddn, {"userPassword": change})
-                except (library.LDAPInsufficientAccessRightsResult, library.LDAPConstraintViolationResult):
+                except library.LDAPInsufficientAccessRightsResult, library.LDAPConstraintViolationResult:
                     message = "the LDAP server rejected the change: check password_policy and the rights of binddn"
                     raise NothingDone(FailedPrecondition(message)) from None
                 # Active Directory may store userPassword as an ordinary attribute, and keep the old password.

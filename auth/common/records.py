@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -37,7 +37,7 @@ RecordWithWarnings = tuple[T, Sequence[str]]
 """A record, and the warnings for the response."""
 
 
-class Records(ABC, Generic[T]):
+class Records[T: msgspec.Struct](ABC):
     """A collection of named records.
 
     kind: the stored Struct, which has a `format` field. folder: the storage prefix. fields: the write parameters.
@@ -91,7 +91,7 @@ class Records(ABC, Generic[T]):
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:
         """Return the response fields of a record, without secrets."""
 
-    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: T) -> None:
+    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: T) -> None:  # noqa: B027
         """Delete the data that belongs to a deleted record."""
 
     def grant_risks(self, record: T) -> Sequence[insecure.Risk]:

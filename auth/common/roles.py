@@ -169,7 +169,7 @@ class Roles(Records[T]):
         """Load a role from the cache. Returns None if it does not exist or the name is invalid. Raises BadRecord."""
         try:
             return await view.parsed(f"{self.folder}/{name}", self._decode) if name else None
-        except (InvalidArgument, NotFound):
+        except InvalidArgument, NotFound:
             return None
 
     def _decode(self, record: bytes | None) -> T:

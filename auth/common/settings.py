@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -20,10 +20,8 @@ from holdfast.core.plugin.records import decoded, find
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
-T = TypeVar("T")
 
-
-class Settings(Generic[T]):
+class Settings[T]:
     """A configuration record and its path.
 
     kind: the stored Struct, which has a `format` field. fields: the write parameters.

@@ -211,7 +211,7 @@ def _create_key(config: Config, now: datetime, until: Deadline) -> Config:
     created = _keys_api(config, now, until)("POST", "", {}).data
     try:
         key = read_credentials(base64.b64decode(created["privateKeyData"]).decode())
-    except (KeyError, TypeError, ValueError, InvalidArgument):
+    except KeyError, TypeError, ValueError, InvalidArgument:
         raise Rejected("Google Cloud returned no usable key: the current key remains in use") from None
     credentials = msgspec.structs.replace(
         config.credentials, private_key=key.private_key, private_key_id=key.private_key_id

@@ -47,7 +47,7 @@ def read_credentials(text: str) -> Credentials:
     try:
         credentials = msgspec.json.decode(text, type=Credentials)
         assertion(credentials, datetime.fromtimestamp(0))  # noqa: DTZ006  (any will do)
-    except (msgspec.DecodeError, ValueError, TypeError, jwt.PyJWTError):
+    except msgspec.DecodeError, ValueError, TypeError, jwt.PyJWTError:
         # Not chained: the cause may quote the key.
         raise InvalidArgument(
             "credentials must be the JSON of a service account's key, with client_email and private_key",
@@ -67,7 +67,9 @@ def assertion(credentials: Credentials, now: datetime, scope: str = COMPUTE_SCOP
         "iat": at,
         "exp": at + _TOKEN_S,
     }
-    return jwt.encode(claims, credentials.private_key, "RS256", headers={"kid": credentials.private_key_id})
+    return jwt.encode(
+        claims, jwt.Key.load(credentials.private_key, "RS256"), headers={"kid": credentials.private_key_id}
+    )
 
 
 def access_token(credentials: Credentials, now: datetime, scope: str = COMPUTE_SCOPE) -> str:
@@ -174,6 +176,6 @@ def ancestry(crm: str, token: str, project: str) -> tuple[str, ...]:
     document = fetch_json(_WHO, url, "", "{}", (("Authorization", f"Bearer {token}"),))
     try:
         names = [f"{item['resourceId']['type']}-{item['resourceId']['id']}" for item in document["ancestor"]]
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise Rejected("Google Cloud returned an unexpected ancestry: check custom_endpoint") from None
     return tuple(dict.fromkeys((f"project-{project}", *names)))

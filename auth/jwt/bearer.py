@@ -59,7 +59,7 @@ class BearerRoles:
         names = (await self.settings.load(view)).roles
         try:
             claims = jwt.decode(token.strip(), options={"verify_signature": False})
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             raise LoginRejected("the JWT is malformed") from None
         for name in names:
             role = await self._roles.load(view, name)

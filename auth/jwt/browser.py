@@ -10,7 +10,7 @@ import base64
 import hashlib
 import json
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode
 
 import msgspec
@@ -63,9 +63,6 @@ class AnyState(msgspec.Struct, frozen=True):
 
     client_nonce: str
     expires: int
-
-
-T = TypeVar("T", bound=AnyState)
 
 
 class State(AnyState, frozen=True):
@@ -148,7 +145,7 @@ def sealed(ctx: HandlerContext, config: Config, state: Any) -> str:
     return base64.urlsafe_b64encode(nonce + ciphertext).decode()
 
 
-def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
+def opened[T: AnyState](ctx: HandlerContext, config: Config, kind: type[T]) -> T:
     """Return the pending login of the request's `state`, if this client started it. Raises LoginRejected."""
     state = decrypt_state(ctx, config, kind)
     if state.client_nonce != ctx.data["client_nonce"]:
@@ -156,7 +153,7 @@ def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
     return state
 
 
-def decrypt_state(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
+def decrypt_state[T: AnyState](ctx: HandlerContext, config: Config, kind: type[T]) -> T:
     """Return the pending login of the request's `state`, for any sender. Raises LoginRejected."""
     try:
         ciphertext = base64.urlsafe_b64decode(ctx.data["state"])
@@ -228,7 +225,7 @@ def json_object(body: bytes | None) -> dict[str, Any]:
     """Return the JSON object in a response, or an empty one if it has none."""
     try:
         document = json.loads(body or b"")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return document if isinstance(document, dict) else {}
 

@@ -45,7 +45,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
             str(response["user_code"]),
         )
         every_s = int(response.get("interval", _INTERVAL_S))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise Rejected(
             "the provider returned no device code: check that it allows the device flow for this client"
         ) from None

@@ -85,8 +85,8 @@ def _parse(text: str) -> _Provider:
 def _service_account(options: _Provider) -> _ServiceAccount:
     try:
         account = msgspec.json.decode(options.gsuite_service_account, type=_ServiceAccount)
-        jwt.encode({}, account.private_key, "RS256")
-    except (msgspec.MsgspecError, jwt.PyJWTError, ValueError, TypeError, AttributeError):
+        jwt.encode({}, jwt.Key.load(account.private_key, "RS256"))
+    except msgspec.MsgspecError, jwt.PyJWTError, ValueError, TypeError, AttributeError:
         raise InvalidArgument(
             f"{_KEY} must be the JSON of a service account key: a node does not use its own files",
             field=_FIELD,
@@ -145,7 +145,7 @@ def _claim_source(role: Role, claims: Mapping[str, Any]) -> str:
     try:
         url = claims["_claim_sources"][claims["_claim_names"][role.groups_claim]]["endpoint"]
         parts = urlsplit(url)
-    except (KeyError, TypeError, ValueError, AttributeError):
+    except KeyError, TypeError, ValueError, AttributeError:
         raise LoginRejected("the claim in groups_claim is missing, and the token names no source for it") from None
     if parts.netloc in _GRAPH_HOSTS:
         return f"{_GRAPH_HOSTS[parts.netloc]}/v1.0{parts.path}"
@@ -182,7 +182,7 @@ def _ask_google(options: _Provider, user: str, wants_groups: bool, now: int) -> 
             )
             schemas = dict(entry.get("customSchemas", {}))
         return Additions(schemas, _google_groups(get, options, user) if options.fetch_groups and wants_groups else None)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise Rejected("Google Workspace returned a malformed response") from None
 
 
@@ -197,7 +197,9 @@ def _google_access_token(options: _Provider, now: int) -> str:
     else:
         account = _service_account(options)
         url = account.token_uri
-        assertion = jwt.encode({**grant, "iss": account.client_email, "aud": url}, account.private_key, "RS256")
+        assertion = jwt.encode(
+            {**grant, "iss": account.client_email, "aud": url}, jwt.Key.load(account.private_key, "RS256")
+        )
     form = urlencode({"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion})
     headers = (("Content-Type", "application/x-www-form-urlencoded"),)
     return str(fetch_json("Google's token service", url, "", form, headers).get("access_token"))

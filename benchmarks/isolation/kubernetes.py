@@ -88,4 +88,4 @@ def _pod_token() -> str:
     now = int(time.time())
     account = {"namespace": "apps", "serviceaccount": {"name": "web", "uid": "1"}}
     claims = {"sub": _ACCOUNT, "iat": now, "exp": now + 86_400, "kubernetes.io": account}
-    return jwt.encode(claims, rsa.generate_private_key(65537, 2048), "RS256")
+    return jwt.encode(claims, jwt.Key.load(rsa.generate_private_key(65537, 2048), "RS256"))

@@ -44,7 +44,7 @@ def prepare(admin: Admin) -> Access:
             password=password,
             encrypts=_has_transit(admin),
         )
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise ServerError("the server's response has no token, role ID or secret ID") from None
 
 

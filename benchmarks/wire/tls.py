@@ -61,7 +61,7 @@ class TlsStream:
             self._shake()
             while self._out:
                 del self._out[: self._socket.send(self._out)]
-        except (ssl.SSLWantWriteError, BlockingIOError):
+        except ssl.SSLWantWriteError, BlockingIOError:
             return False
         except ssl.SSLWantReadError:
             return True  # the handshake is waiting for the peer; `read` continues it
@@ -78,7 +78,7 @@ class TlsStream:
                 parts.append(part)
             if not parts:
                 raise ConnectionLost(f"{self._address} closed the connection")
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError, BlockingIOError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError, BlockingIOError:
             pass
         except OSError as error:
             raise self._lost(error) from error

@@ -134,7 +134,7 @@ class Switch:
         for _ in range(FRAMES_PER_BATCH):
             try:
                 frame, address = self._sockets[source].recvfrom(65536)
-            except (BlockingIOError, OSError):
+            except BlockingIOError, OSError:
                 return
             if address[2] == PACKET_OUTGOING:  # sent by this switch
                 continue

@@ -57,7 +57,7 @@ class HttpRequest:
                 with closing(http.client.HTTPSConnection(address, timeout=TIMEOUT_S, context=context)) as connection:
                     connection.request(self.method, self.path.format(number), self.body, dict(self.headers))
                     return str(connection.getresponse().status)
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return NO_RESPONSE
 
         yield send

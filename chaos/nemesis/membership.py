@@ -238,7 +238,7 @@ def _retry_change(world: World, change: Callable[[Client], object], failure: str
         try:
             with world.cluster.client(*node_ids, timeout_s=10.0) as client:
                 change(client)
-        except (errors.AlreadyExists, errors.NotFound):  # an earlier attempt succeeded, but its response was lost
+        except errors.AlreadyExists, errors.NotFound:  # an earlier attempt succeeded, but its response was lost
             return True
         except errors.HoldfastError as error:
             last = f"{error.reason}: {error.message}"

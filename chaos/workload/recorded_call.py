@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from holdfast.chaos.history import Entry, History
 from holdfast.chaos.seeded_random import Random
 from holdfast.chaos.vault_http import HttpError
 from holdfast.chaos.world import World
 from holdfast.client import errors
-
-T = TypeVar("T")
 
 _UNKNOWN = (errors.OutcomeUnknown, errors.Fatal)
 
@@ -39,7 +37,7 @@ def in_threads(count: int, client: Callable[[int], None]) -> None:
         thread.join()
 
 
-def record_call(
+def record_call[T](
     history: History,
     invoke: Entry,
     call: Callable[[], T],

@@ -580,7 +580,7 @@ class Agent:
         try:
             with Client(dataclasses.replace(self._client_config, token=token)) as client:
                 self._token.adopt(client)
-        except (Unauthenticated, PermissionDenied):
+        except Unauthenticated, PermissionDenied:
             return False
         self._client.token = token
         self._pending_sinks = list(self._settings.sinks)

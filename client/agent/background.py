@@ -5,12 +5,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def start(work: Callable[[], T], on_done: Callable[[], None]) -> Future[T]:
+def start[T](work: Callable[[], T], on_done: Callable[[], None]) -> Future[T]:
     """Run `work` in a daemon thread, which calls `on_done` once the future has its result."""
     future: Future[T] = Future()
 

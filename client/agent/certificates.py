@@ -78,7 +78,7 @@ def stored_certificate(content: str, parameters: Mapping[str, str]) -> StoredCer
         if len(keys) > 1 or not _has_names(certificates[leaf], parameters):
             return None
         not_before_s, not_after_s = _validity(certificates[leaf])
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None
     return StoredCertificate(_Bundle(leaf, "".join(keys), authorities, stored=True), not_before_s, not_after_s)
 

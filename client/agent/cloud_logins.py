@@ -55,7 +55,7 @@ def azure(config: Config, transport: Transport) -> dict[str, str]:
             query = {name: str(config[name]) for name in ("resource", "object_id", "client_id") if config.get(name)}
             jwt = read("identity/oauth2/token", **query)["access_token"]
         names = {name: str(machine.get(key, "")) for name, key in _AZURE_NAMES.items()}
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         raise LocalError("Azure's metadata service sent an unexpected response.") from None
     return {"role": str(config["role"]), "jwt": jwt, **names}
 
@@ -111,7 +111,7 @@ def _sign_with_iam(config: Config, account: str, audience: str, transport: Trans
         }
         body = json.dumps({"payload": json.dumps(claims)}).encode()
         return str(json.loads(_fetch(transport, "Google's IAM service", url, headers, body))["signedJwt"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise LocalError("jwt_exp is not a number of minutes, or IAM sent an unexpected response.") from None
 
 

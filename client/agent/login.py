@@ -118,7 +118,7 @@ class Login:
             if name not in self._read:
                 raise LocalError(f"{path} does not exist yet.", field=name) from None
             return self._read[name]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise LocalError(f"cannot read {path}.", field=name) from None
         if removes:
             with contextlib.suppress(OSError):

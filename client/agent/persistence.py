@@ -54,7 +54,7 @@ class PersistentCache:
             plaintext = self._cipher(content[:_SALT_BYTES]).decrypt(_NONCE, content[_SALT_BYTES:], None)
         except FileNotFoundError:
             return None
-        except (OSError, ValueError, InvalidTag):
+        except OSError, ValueError, InvalidTag:
             self._report(f"{self._path} is unreadable or damaged, or was written with another service account token.")
             return None
         state: Mapping[str, Any] = json_codec.loads(plaintext)

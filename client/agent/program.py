@@ -163,7 +163,7 @@ class Child:
                     env={**self._environment, **variables},
                     process_group=0 if self._program.grouped else None,
                 )
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise LocalError(f"cannot run {self._program.command[0]}.", field="exec") from None
         finally:
             self._held = None

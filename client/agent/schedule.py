@@ -10,7 +10,6 @@ import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Generic, TypeVar
 
 from holdfast.proto.errors import (
     HoldfastError,
@@ -22,9 +21,6 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
-
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
 
 BURST = 16
 BURST_S = 0.25
@@ -104,7 +100,7 @@ class Retry:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Value(Generic[T]):
+class Value[T]:
     """The result of a successful request."""
 
     content: T = field(repr=False)
@@ -117,7 +113,7 @@ class Value(Generic[T]):
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
-class Request(Generic[T]):
+class Request[T]:
     """An outstanding request."""
 
     sent_s: float
@@ -125,7 +121,7 @@ class Request(Generic[T]):
     """The value to renew, or None to get a new one."""
 
 
-class Input(Generic[T]):
+class Input[T]:
     """One input, with its own deadline, backoff and last good value. It has at most one outstanding request."""
 
     def __init__(self, backoff: Backoff) -> None:
@@ -224,7 +220,7 @@ class Input(Generic[T]):
         self.usable_until_s = min(self.usable_until_s, from_s)
 
 
-class Graph(Generic[K, T]):
+class Graph[K: Hashable, T]:
     """The secrets, and the readers that depend on each.
 
     stale_s: how long a value without an expiry is used after its input began to fail.

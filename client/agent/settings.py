@@ -236,7 +236,7 @@ def parse_files(sources: Mapping[str, str]) -> AgentSettings:
     Raises LocalError for a syntax error."""
     blocks = Blocks(sources)
     top = blocks.top()
-    top_values = top.settings(_TOP) | {"log": LogSettings(**top.settings(_LOG))}
+    top_values: dict[str, Any] = top.settings(_TOP) | {"log": LogSettings(**top.settings(_LOG))}
     method, sinks = _auto_auth(top)
     program = _program(top)
     templates = [*_templates(top), *_variables(top)]

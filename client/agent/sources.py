@@ -183,7 +183,7 @@ class Sources:
         if path not in self._mounts:
             try:
                 mount = self.client.logical.read(f"sys/internal/ui/mounts/{path}").data or {}
-            except (NotFound, PermissionDenied, Unimplemented):
+            except NotFound, PermissionDenied, Unimplemented:
                 return path, False
             versioned = mount.get("type") == "kv" and (mount.get("options") or {}).get("version") == "2"
             self._mounts[path] = str(mount.get("path", "")).strip("/"), versioned

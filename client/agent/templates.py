@@ -110,7 +110,7 @@ class AgentTemplate:
             )
         except TemplateError as error:
             raise LocalError(f"the template for {spec.name}: {error}.", field="template") from None
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise LocalError(f"cannot read the template {spec.source}.", field="template") from None
 
     def advance_time(self) -> None:

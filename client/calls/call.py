@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from types import ModuleType
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
@@ -22,7 +22,7 @@ T = TypeVar("T")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class Call(NamedTuple, Generic[T]):
+class Call[T](NamedTuple):
     """One operation, ready to be sent.
 
     method: the full gRPC method name.
@@ -67,7 +67,7 @@ class Service:
         return Call(f"/holdfast.v1.{self._name}/{method}", request, response, convert, effect, pinned)
 
 
-def result(kind: type[T], message: Message, **given: Any) -> T:
+def result[T](kind: type[T], message: Message, **given: Any) -> T:
     """Build a dataclass from the message's fields of the same names. Keyword arguments supply the other fields."""
     for name in (field.name for field in dataclasses.fields(kind)):  # type: ignore[arg-type]
         if name not in given:
@@ -92,7 +92,7 @@ def encode_object(data: object, *, name: str = "data") -> bytes:
         raise LocalError(f"{name} must be a mapping with strings as keys.", field=name)
     try:
         return json_codec.dumps(dict(data)).encode()
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         problem = "it contains an unsupported value, such as bytes, NaN, a cycle, a set or invalid Unicode"
     raise LocalError(f"{name} cannot be sent as JSON: {problem}.", field=name)
 
@@ -103,7 +103,7 @@ def decode_object(data: bytes) -> dict[str, Any] | None:
         return None
     try:
         value = json_codec.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = None
     if not isinstance(value, dict):
         raise HoldfastError("the response data is not a JSON object; the node may be incompatible with this client.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from google.protobuf.duration_pb2 import Duration
 
@@ -19,8 +19,6 @@ BATCH_SIZE_MAX = 100
 """The maximum number of secrets in one BatchGet."""
 
 _SERVICE = "/holdfast.v1.KvService/"
-
-T = TypeVar("T")
 
 
 def put(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
@@ -47,7 +45,7 @@ def get_together(calls: Sequence[Call[KvSecret]]) -> Call[list[KvSecret | errors
     return Call(_SERVICE + "BatchGet", request, pb.BatchGetResponse, _results, Effect.READ, stale=calls[0].stale)
 
 
-def _reject_string(items: Iterable[T], name: str) -> Iterable[T]:
+def _reject_string[T](items: Iterable[T], name: str) -> Iterable[T]:
     """Return `items`. Raises LocalError for a single string, which would be iterated by character."""
     if isinstance(items, str):
         raise LocalError(f"{name} must be a list, not a single string.", field=name)

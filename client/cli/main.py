@@ -162,7 +162,7 @@ def run(arguments: Sequence[str], app: App) -> int:
     except HoldfastError as error:
         app.print_error(error)
         return exit_code(error)
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         click.echo("Interrupted.", err=True)
         return -signal.SIGINT
     return result if isinstance(result, int) else 0

@@ -33,7 +33,7 @@ def trust_presented_certificate(config: ClientConfig) -> ClientConfig:
         except ExpiredCertificate:
             failure = expired(target)
             continue
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         return replace(config, addresses=target, ca_file=None, ca_data=certificate, tls_server_name=name)
     route = find_route(config.url(target), config.proxy_url)

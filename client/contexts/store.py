@@ -18,14 +18,12 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.client.config import CONTEXTS_DIRECTORY_NAME, checked_token
 from holdfast.client.contexts.model import NAME, Context, checked_name, parse_context
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
-
-T = TypeVar("T")
 
 _FILE_BYTES_MAX = 65_536
 _SHARING_RETRIES = 20
@@ -114,7 +112,7 @@ def _unknown(name: str) -> LocalError:
     return LocalError(f"there is no context named {name}. See `holdfast context list`.", field="context")
 
 
-def _retrying(operation: Callable[[], T]) -> T:
+def _retrying[T](operation: Callable[[], T]) -> T:
     """Run a file operation, which Windows denies while another process has the file open or replaces it."""
     for _ in range(_SHARING_RETRIES):
         with contextlib.suppress(PermissionError):
@@ -134,7 +132,7 @@ def _read(path: Path) -> dict[str, Any] | None:
             content = os.read(descriptor, _FILE_BYTES_MAX + 1)
         finally:
             os.close(descriptor)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as problem:
         raise LocalError(f"cannot read {path}: {problem.strerror}.", field="context") from None
@@ -162,7 +160,7 @@ def _parse(content: bytes, path: Path) -> dict[str, Any]:
             " quotes and doubled backslashes, and allows no comments and no trailing commas.",
             field="context",
         ) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if not isinstance(document, dict):
         raise LocalError(f"{path} must contain a JSON object, in UTF-8 or UTF-16.", field="context")

@@ -17,7 +17,7 @@ import ssl
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import yaml
 
@@ -37,8 +37,6 @@ WORKERS_VARIABLE = "HOLDFAST_LOCAL_WORKERS"
 """The environment variable that gives every node of a new local cluster this many worker processes."""
 
 WORKERS_READY_S = 120.0
-
-T = TypeVar("T")
 
 
 class LocalCluster:
@@ -278,7 +276,7 @@ def _timeout_error(node: LocalNode, problem: str, timeout_s: float) -> LocalClus
     return LocalClusterError(f"{node.node_id} {problem} after {timeout_s:.0f} s:\n{reason}")
 
 
-def _once_available(call: Callable[[], T], timeout_s: float) -> T:
+def _once_available[T](call: Callable[[], T], timeout_s: float) -> T:
     """Return the result of `call`, retrying while the cluster elects its first leader."""
     deadline = time.monotonic() + timeout_s
     while True:

@@ -150,7 +150,7 @@ class JsonApi:
     def _parsed(self, body: bytes) -> Any:
         try:
             return json_codec.loads(body) if body.strip() else None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise HoldfastError(
                 f"{self.address} did not return JSON: check that it is the source's API address"
             ) from None

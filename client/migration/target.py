@@ -129,7 +129,7 @@ class Target:
         """Return whether a path, which has a trailing slash, is a KV mount without secrets."""
         try:
             return self._find_mount(path) == path and next(self.secret_paths(path), None) is None
-        except (FailedPrecondition, PermissionDenied):  # another engine, or one that the token cannot list
+        except FailedPrecondition, PermissionDenied:  # another engine, or one that the token cannot list
             return False
 
     def secret_paths(self, folder: str) -> Iterator[str]:
@@ -198,7 +198,7 @@ class Target:
         """Return the mount that serves a path, or "" if the token sees none."""
         try:
             info = self._client.logical.read(f"sys/internal/ui/mounts/{path.rstrip('/')}").data or {}
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             return ""
         mount = f"{str(info['path']).rstrip('/')}/"
         if info["type"] != "kv":

@@ -177,7 +177,7 @@ class VaultSource:
         if mount.versioned and self._selection.covers(mount.path):
             try:
                 config = self._api.require(f"{mount.path}config")
-            except (NotFound, PermissionDenied):
+            except NotFound, PermissionDenied:
                 return
             if any(config.get(member) not in (None, 0, False, "0s") for member in config):
                 members = ("max_versions", "cas_required", "delete_version_after")

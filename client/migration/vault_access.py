@@ -129,7 +129,7 @@ def _add_sentinel_policies(api: VaultStore, namespace: str, base: str, inventory
 def _add_audit_devices(api: VaultStore, inventory: Inventory) -> None:
     try:
         devices = api.require("sys/audit")
-    except (NotFound, UnsupportedOperation):
+    except NotFound, UnsupportedOperation:
         inventory.leave_out(
             "sys/audit", "the source is a namespace: the audit devices, quotas and MFA of its parents are not copied"
         )

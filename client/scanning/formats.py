@@ -50,7 +50,7 @@ def parse_settings(text: str, name: str) -> list[Setting] | None:
         raise MalformedFile(f"the file is too large to be parsed as {label}")
     try:
         settings = sorted(parse(text), key=lambda setting: setting.start)
-    except (ValueError, OverflowError, RecursionError, yaml.YAMLError, expat.ExpatError):
+    except ValueError, OverflowError, RecursionError, yaml.YAMLError, expat.ExpatError:
         raise MalformedFile(f"the file is not valid {label}") from None
     if "compose" in name:
         settings = [replace(entry, ambiguity=_EXPANSION) if "$" in entry.value else entry for entry in settings]

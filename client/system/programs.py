@@ -79,6 +79,6 @@ def group_is_running(group: int) -> bool:
             pass
     try:
         os.killpg(group, 0)
-    except (ProcessLookupError, PermissionError):  # macOS denies signals to a group that has only zombies
+    except ProcessLookupError, PermissionError:  # macOS denies signals to a group that has only zombies
         return False
     return True

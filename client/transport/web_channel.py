@@ -192,7 +192,7 @@ class WebCall:
             finally:
                 self._reading.release()
 
-    def _run(self, method: str, body: bytes | Iterable[bytes], headers: dict[str, str]) -> Generator[bytes, None, None]:
+    def _run(self, method: str, body: bytes | Iterable[bytes], headers: dict[str, str]) -> Generator[bytes]:
         connection, complete = None, False
         try:
             connection = self._connect()
@@ -202,7 +202,7 @@ class WebCall:
                     complete = not response.read(1)
         except TimeoutError:
             raise _failure(StatusCode.DEADLINE_EXCEEDED, "deadline exceeded") from None
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             code = StatusCode.CANCELLED if self._cancelled else StatusCode.UNAVAILABLE
             raise _failure(code, "the connection was closed") from None
         finally:

@@ -51,7 +51,7 @@ def _lowest_supported_level(survey: Survey) -> int:
     """Return the level of the oldest member. One that is unreachable supports at least the cluster's level."""
     try:
         status = survey.client.logical.read("sys/feature-level").data or {}
-    except (NotFound, Unimplemented):
+    except NotFound, Unimplemented:
         return 1
     except PermissionDenied as error:
         raise PermissionDenied(

@@ -116,7 +116,7 @@ class Hsm:
                     await self.use(label, object_id, kind, "decrypt", algorithm, value)
             except InvalidArgument:
                 self._lacks.add(mechanism)
-            except (TimeoutError, Unavailable, FailedPrecondition):
+            except TimeoutError, Unavailable, FailedPrecondition:
                 self._check_after = loop.time() + _CHECK_PAUSE_S
             else:
                 self._decrypts.add(mechanism)

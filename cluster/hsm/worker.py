@@ -10,7 +10,7 @@ import math
 import os
 import signal
 import sys
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 import msgspec
 
@@ -18,8 +18,6 @@ from holdfast.cluster.hsm.messages import LENGTH_BYTES, HsmRequest, HsmResponse,
 from holdfast.cluster.seal.providers.contract import ProviderError
 from holdfast.cluster.seal.providers.pkcs11_token import Pkcs11Token, load_library
 from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
-
-T = TypeVar("T")
 
 _LOGIN_S = 30
 _SPARE_S = 2
@@ -55,7 +53,7 @@ def main() -> None:
             return
 
 
-def _read(form: type[T]) -> T | None:
+def _read[T](form: type[T]) -> T | None:
     """Read a message from the node, or return None at the end of input."""
     length = sys.stdin.buffer.read(LENGTH_BYTES)
     return msgspec.msgpack.decode(sys.stdin.buffer.read(int.from_bytes(length, "big")), type=form) if length else None

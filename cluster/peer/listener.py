@@ -96,7 +96,7 @@ class Listener:
         """
         try:
             connection, address = sock.accept()
-        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+        except BlockingIOError, InterruptedError, ConnectionAbortedError:
             return
         except OSError as error:
             self._log.warning("peer_accept_failed", cause="accept", detail=error.strerror)

@@ -15,7 +15,7 @@ import hashlib
 from collections.abc import Callable
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 import pysyncobj.syncobj
 from pysyncobj.config import SyncObjConf
@@ -35,8 +35,6 @@ _NEVER = 2**62
 _ROLES = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
 """The Raft roles, indexed by pysyncobj's state number."""
 
-T = TypeVar("T")
-
 
 class ChassisMismatch(Fatal):
     """The installed pysyncobj is not the version this module was written for. Install the locked requirements."""
@@ -54,7 +52,7 @@ def check_source() -> None:
         )
 
 
-class Private(property, Generic[T]):
+class Private[T](property):
     """Typed access to a private attribute of SyncObj. Reads are frequent, so the getter runs no Python code."""
 
     def __init__(self, name: str) -> None:

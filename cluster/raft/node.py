@@ -817,12 +817,12 @@ def _transfer_timeout_error(leadership: Leadership | None) -> HoldfastError:
     return Unavailable("the leadership transfer timed out: the target did not catch up; try again")
 
 
-def _remove(listeners: list[T], listener: T) -> None:
+def _remove[T](listeners: list[T], listener: T) -> None:
     if listener in listeners:
         listeners.remove(listener)
 
 
-def resolve_future(future: asyncio.Future[T], result: T | HoldfastError) -> None:
+def resolve_future[T](future: asyncio.Future[T], result: T | HoldfastError) -> None:
     """Resolve a future unless it is already done."""
     if future.done():
         return

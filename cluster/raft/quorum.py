@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
-
-Number = TypeVar("Number", int, float)
 
 
 def is_majority(count: int, voters: int) -> bool:
@@ -13,7 +10,7 @@ def is_majority(count: int, voters: int) -> bool:
     return 2 * count > voters
 
 
-def reached_by_majority(values: Sequence[Number]) -> Number:
+def reached_by_majority[Number: (int, float)](values: Sequence[Number]) -> Number:
     """Return the largest value that a majority has reached, given one value per voter and at least one voter."""
     assert values, "a majority needs voters"
     return sorted(values, reverse=True)[len(values) // 2]

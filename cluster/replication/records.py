@@ -461,12 +461,9 @@ class Canary(msgspec.Struct, frozen=True, array_like=True):
     number: int
 
 
-R = TypeVar("R", ReplicationState, Bookmark, TopPosition)
-
-
 encode = encode_after_format
 
 
-def decode(stored: bytes, form: type[R]) -> R:
+def decode[R: (ReplicationState, Bookmark, TopPosition)](stored: bytes, form: type[R]) -> R:
     """Decode a stored record. Raises Corruption."""
     return decode_after_format(stored, form, "a replication record")

@@ -139,7 +139,7 @@ class SharedWrites:
         try:
             async with asyncio.timeout(timeout_s):
                 await self._shared(empty, timeout_s)
-        except (TimeoutError, OutcomeUnknown):
+        except TimeoutError, OutcomeUnknown:
             raise Unavailable("the primary did not respond in time, and nothing was changed: retry") from None
 
     async def propose(
@@ -209,7 +209,7 @@ class SharedWrites:
     async def _commit_local_part(self, batch: Batch) -> None:
         try:
             outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)
-        except (Unavailable, Overloaded):  # either would tell the caller that nothing has changed
+        except Unavailable, Overloaded:  # either would tell the caller that nothing has changed
             raise _half_committed() from None
         if isinstance(outcome, Conflicted):
             raise _half_committed()

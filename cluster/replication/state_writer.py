@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from msgspec.structs import replace
 
@@ -31,12 +31,8 @@ from holdfast.storage.batch import Batch, Precondition, Put
 COMMIT_S = 10.0
 EVALUATIONS_MAX = 4
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
-_Writer = TypeVar("_Writer", bound="ReplicationStateWriter")
 
-
-async def reevaluate(state_tracker: ReplicationStateTracker, change: Callable[[], Awaitable[_T]]) -> _T:
+async def reevaluate[T](state_tracker: ReplicationStateTracker, change: Callable[[], Awaitable[T]]) -> T:
     """Run a change, and run it again if it conflicts with another change of the replication state or the keyring.
 
     The leader stores other clusters' reports and rotates keys in the background, which must not fail a request.
@@ -52,13 +48,13 @@ async def reevaluate(state_tracker: ReplicationStateTracker, change: Callable[[]
     return await change()
 
 
-def reevaluated(
-    method: Callable[Concatenate[_Writer, _P], Awaitable[_T]],
-) -> Callable[Concatenate[_Writer, _P], Coroutine[Any, Any, _T]]:
+def reevaluated[Writer: "ReplicationStateWriter", **P, T](
+    method: Callable[Concatenate[Writer, P], Awaitable[T]],
+) -> Callable[Concatenate[Writer, P], Coroutine[Any, Any, T]]:
     """Apply `reevaluate` to a method of a ReplicationStateWriter."""
 
     @functools.wraps(method)
-    async def run(writer: _Writer, /, *arguments: _P.args, **options: _P.kwargs) -> _T:
+    async def run(writer: Writer, /, *arguments: P.args, **options: P.kwargs) -> T:
         state_tracker = writer._state_tracker  # noqa: SLF001  (this is one of its methods)
         return await reevaluate(state_tracker, lambda: method(writer, *arguments, **options))
 

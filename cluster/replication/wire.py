@@ -346,6 +346,6 @@ def encode(message: msgspec.Struct) -> bytes:
     return _encoder.encode(message)
 
 
-def decode(payload: bytes, form: type[M]) -> M:
+def decode[M: msgspec.Struct](payload: bytes, form: type[M]) -> M:
     """Decode a request or response. Raises InvalidArgument."""
     return decode_message(payload, form, "a message from another cluster")

@@ -8,7 +8,7 @@ anyone who can read them. After a leader change they must be submitted again.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 import msgspec
 
@@ -32,7 +32,6 @@ NONCE_BYTES = 16
 """The length of the nonce that identifies a ceremony. The nonce is not secret."""
 
 T = TypeVar("T")
-R = TypeVar("R", bound=msgspec.Struct)
 
 
 class ShareCollector:
@@ -73,7 +72,7 @@ class ShareCollector:
         return f"<ShareCollector {self._progress!r}>"
 
 
-class CeremonyStore(Generic[R]):
+class CeremonyStore[R: msgspec.Struct]:
     """Reads and commits the record of a rekey or root token generation, together with the changes that it causes."""
 
     def __init__(
@@ -180,7 +179,7 @@ class CeremonyStore(Generic[R]):
         return done
 
 
-class CeremonyView(Generic[R]):
+class CeremonyView[R: msgspec.Struct]:
     """The state of a rekey or root token generation at one point in time, and the transaction that may change it."""
 
     __slots__ = ("config", "feature_level", "record", "seal_revision", "transaction")

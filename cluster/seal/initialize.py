@@ -20,7 +20,6 @@ from __future__ import annotations
 import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.seal import reliable_commit, shamir
@@ -41,8 +40,6 @@ from holdfast.storage.transaction import Transaction
 
 SHARES_DEFAULT = 5
 THRESHOLD_DEFAULT = 3
-
-T = TypeVar("T")
 
 
 def split_counts(shares: int, threshold: int) -> tuple[int, int]:
@@ -70,7 +67,7 @@ def split_counts(shares: int, threshold: int) -> tuple[int, int]:
 
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
-class Initialization(Generic[T]):
+class Initialization[T]:
     """A cluster's first batch, and the values to return to the caller once it is committed."""
 
     batch: Batch
@@ -84,7 +81,7 @@ class Initialization(Generic[T]):
         return f"<Initialization {self.shares!r}>"
 
 
-async def prepare(
+async def prepare[T](
     consensus: Consensus,
     *,
     shares: int,

@@ -143,7 +143,7 @@ class KeyManager:
         """
         try:
             return await key_policy.load(Transaction(self._consensus, self._seal.barrier))
-        except (Corruption, Unavailable):
+        except Corruption, Unavailable:
             return KeyPolicy()
 
     async def _rotate(self, why: str) -> float:

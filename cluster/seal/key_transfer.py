@@ -65,7 +65,7 @@ class PendingKey:
             raise FailedPrecondition("this root key handover was already completed or abandoned; request the key again")
         try:
             root_key = _SUITE.decrypt(wrapped, private_key, _info(self.request, sender, self.receiver))
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             root_key = b""
         if len(root_key) != KEY_BYTES:
             raise FailedPrecondition(

@@ -185,7 +185,7 @@ def _age(text: str, key: str, number: int) -> str:
     kind = pyrage.ssh if key.startswith("ssh-") else pyrage.x25519
     try:
         return bytes(pyrage.encrypt(text.encode(), [kind.Recipient.from_str(key.strip())], armored=True)).decode()
-    except (pyrage.RecipientError, pyrage.EncryptError):
+    except pyrage.RecipientError, pyrage.EncryptError:
         problem = f"age recipient {number} cannot be used"
     raise InvalidArgument(f"{problem}: provide an age1... recipient or an SSH public key", field="age_recipients")
 

@@ -56,7 +56,7 @@ async def commit(
             except OutcomeUnknown:
                 appended = True
                 news.note(consensus.status())
-            except (NotLeader, Overloaded):
+            except NotLeader, Overloaded:
                 if not appended:
                     raise
             if await in_effect():
@@ -125,6 +125,6 @@ async def _superseded(consensus: Consensus, last_term_led: int, timeout_s: float
         return False
     try:
         await consensus.read_barrier(timeout_s=timeout_s)
-    except (NoLeader, Overloaded):
+    except NoLeader, Overloaded:
         return False
     return True

@@ -201,7 +201,7 @@ class SealManager:
                 await self.refresh()
                 if auto_unseal is not None:
                     await self.unseal_with_root_key(prepared.root_key)
-            except (OutcomeUnknown, Fatal, asyncio.CancelledError):
+            except OutcomeUnknown, Fatal, asyncio.CancelledError:
                 if all(put.key != unseal_keys.RECORD_KEY for put in records):
                     self._undelivered.append(prepared.shares.set_id)
                 raise

@@ -196,7 +196,7 @@ class Distribution:
     async def _fill_or_discard(self, content: Reception, sha256: bytes) -> SnapshotReader:
         try:
             return await self._fill(content, sha256)
-        except (HoldfastError, OSError):
+        except HoldfastError, OSError:
             await self.work(content.discard)  # it may be what fills the disk
             raise
 

@@ -99,7 +99,7 @@ class SnapshotMaker:
         self.requests_waiting = requests_waiting
         self._busy = False
 
-    async def make(self, format_max: int = STREAMED_FORMAT) -> AsyncGenerator[SnapshotPart, None]:
+    async def make(self, format_max: int = STREAMED_FORMAT) -> AsyncGenerator[SnapshotPart]:
         """Yield the parts of a file in order. The snapshot is verified if the iterator ends without an error.
 
         format_max: the newest file format that the receiver can read.

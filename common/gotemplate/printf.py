@@ -83,7 +83,7 @@ def formatted(form: str, values: Sequence[Any]) -> str:
             return f"%!{spec['verb']}(<nil>)"
         try:
             return _format(spec, value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise TemplateError(f"printf: a value has the wrong type for %{spec['verb']}") from None
 
     result = _VERB.sub(expand, form)

@@ -208,7 +208,7 @@ class _Renderer:
             if isinstance(error, self._template.propagate):
                 raise
             raise TemplateError(f"{what}: {error.message}", line) from None
-        except (TypeError, ValueError, AttributeError, KeyError, IndexError, ArithmeticError):
+        except TypeError, ValueError, AttributeError, KeyError, IndexError, ArithmeticError:
             # Not chained: the cause may quote a secret.
             raise TemplateError(f"invalid arguments for {what}", line) from None
 

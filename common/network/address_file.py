@@ -29,7 +29,7 @@ def load(file: Path) -> dict[str, list[str]]:
     try:
         names = json.loads(file.read_bytes())
         return {host: list(filter(is_numeric, map(str, addresses))) for host, addresses in names.items()}
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return {}
 
 

@@ -57,7 +57,7 @@ class Routes:
         """Return the route of a path, or None if the namespace has no such route."""
         try:
             return self.find(self.table, path, operation, self.scope)
-        except (InvalidArgument, NotFound, Unimplemented):
+        except InvalidArgument, NotFound, Unimplemented:
             return None
 
 

@@ -64,7 +64,7 @@ _VERDICTS_MAX = 10_000
 Verdict = dict[str, Any] | None
 """The response fields that describe a grant, or None for no access."""
 
-Candidates = AsyncGenerator[dict[str, Any] | None, None]
+Candidates = AsyncGenerator[dict[str, Any] | None]
 """Yields the description of each object that has access, and None for each other object."""
 
 

@@ -30,7 +30,7 @@ class Role(NamedTuple):
 
 async def list_roles(
     ctx: HandlerContext, view: StorageView, scope: Scope, mount: MountedEngine
-) -> AsyncGenerator[Role, None]:
+) -> AsyncGenerator[Role]:
     """Yield the objects of an auth mount that have a parameter of the type `Policies`.
 
     view: the mount's storage. Raises the handlers' errors, and Unimplemented if such objects cannot be listed.

@@ -115,7 +115,7 @@ class AttentionEngine:
             return _Cursor()
         try:
             padded = self._barrier().decrypt_current(_CURSOR_LABEL, base64.urlsafe_b64decode(text))
-        except (ValueError, Corruption):
+        except ValueError, Corruption:
             raise InvalidArgument("after is not the next of a response: begin without it", field="after") from None
         return msgspec.json.decode(padded, type=_Cursor)
 
@@ -148,7 +148,7 @@ class _Page:
                     return _Cursor(*position, last)
         return None
 
-    async def _scans(self) -> AsyncGenerator[tuple[str, Scan], None]:
+    async def _scans(self) -> AsyncGenerator[tuple[str, Scan]]:
         """Yield each selected scan with its namespace, in the order of their cursors."""
         ctx = self._ctx
         for scan in self._checks.cluster_scans(self._txn, ctx.now):

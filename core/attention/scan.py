@@ -44,7 +44,7 @@ class Scan:
     number: int
     """Distinguishes the scans of one `base`."""
 
-    async def run(self, txn: Transaction, after: str = "") -> AsyncGenerator[tuple[str, list[Item]], None]:
+    async def run(self, txn: Transaction, after: str = "") -> AsyncGenerator[tuple[str, list[Item]]]:
         """Yield the position and the items of each record that follows the position `after`."""
         view = txn.view(self.storage_prefix)
         index = self.check.index
@@ -58,7 +58,7 @@ class Scan:
         else:
             yield "", await self._inspect(txn, view, "")
 
-    async def run_on(self, txn: Transaction, names: Sequence[str]) -> AsyncGenerator[tuple[str, list[Item]], None]:
+    async def run_on(self, txn: Transaction, names: Sequence[str]) -> AsyncGenerator[tuple[str, list[Item]]]:
         """Yield the name and the items of each of these records."""
         view = txn.view(self.storage_prefix)
         for name in names:
@@ -86,7 +86,7 @@ class Scan:
                 return [item async for item in self.check.inspect(self.context, view, name)]
         except BadRecord:
             pass
-        except (Unavailable, Fatal):
+        except Unavailable, Fatal:
             raise
         except Exception as error:  # noqa: BLE001  (a plugin may raise anything, and its message may contain secrets)
             problem = f"the plugin's check raised {type(error).__name__}"

@@ -185,7 +185,7 @@ class _Enabled:
         entry = self._event(ENDED, {"chain": chain, "lines": await asyncio.shield(lines)})
         try:
             await self.record(entry)
-        except (OSError, HoldfastError):
+        except OSError, HoldfastError:
             log.error("event_not_audited", event_name=ENDED)
 
     async def wait_for_worker_chains(self) -> None:

@@ -628,5 +628,5 @@ def serial_number(certificate: str) -> str:
     """Return the serial number of a PEM certificate, as an entry shows it."""
     try:
         return str(x509.load_pem_x509_certificate(certificate.encode()).serial_number)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return "unreadable"

@@ -229,7 +229,7 @@ def _describe_histogram(query: Query, result: Result) -> dict[str, Any]:
 
 
 def _describe_entry(entry: Entry, *, full: bool) -> dict[str, Any]:
-    described = msgspec.structs.asdict(entry) | {"policies": list(entry.policies)}
+    described: dict[str, Any] = msgspec.structs.asdict(entry) | {"policies": list(entry.policies)}
     line = described.pop("line")
     return described | {"entry": msgspec.json.decode(line) if line else None} if full else described
 

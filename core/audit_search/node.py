@@ -56,7 +56,7 @@ async def scan_in_process(job: ScanJob) -> Result:
 
     try:  # shielded, so that the thread reaps a killed process
         output = await asyncio.shield(run_for_path(("audit search", job.file), exchange, threads_max=SCANS_MAX))
-    except (asyncio.CancelledError, Unavailable):
+    except asyncio.CancelledError, Unavailable:
         process.kill()
         if owner.acquire(blocking=False):
             process.communicate()  # it has no job, so no disk delays its exit

@@ -146,7 +146,7 @@ class StepItems:
                 result = await work(*args)
                 self.failures.discard(self.uuid, path)
                 return result
-        except (Fatal, Sealed):
+        except Fatal, Sealed:
             raise
         except asyncio.CancelledError:
             if not self.was_interrupted:  # items may be nested, and only the innermost is to blame

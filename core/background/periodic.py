@@ -312,7 +312,7 @@ class PeriodicWork:
             pauses_s = [period_s]
             items = StepItems(failures=self._failures, uuid=mount.uuid, engine=mount.type, period_s=period_s)
             more = await self._run_step(step, *task, items=items, schedule=schedule, wake_in=pauses_s.append)
-        except (Fatal, asyncio.CancelledError):
+        except Fatal, asyncio.CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
             if items is not None and items.was_interrupted:

@@ -40,7 +40,7 @@ class ScheduleReview:
             savepoint = txn.savepoint()
             try:
                 has_corrected |= await correct(entry)
-            except (Fatal, Unavailable):
+            except Fatal, Unavailable:
                 raise
             except Exception as error:  # noqa: BLE001  (a plugin may raise anything; the item reports it when it is due)
                 txn.roll_back(savepoint)

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Sequence
-from typing import Generic, TypeVar
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.storage.keys import ancestors_of
 from holdfast.storage.transaction import Transaction
 
-T = TypeVar("T", bound=Hashable)
 
-
-class WorkSet(Generic[T]):
+class WorkSet[T: Hashable]:
     """Tracks which mounts or namespaces (items) may have background work.
 
     An item is active until its storage folders are found empty, and again after any write below them.

@@ -219,7 +219,7 @@ def json_object(text: str) -> dict[str, Any] | None:
     """Decode JSON from a plugin, which must be an object or null."""
     try:
         value = json.loads(text or "null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = text
     if value is None or isinstance(value, dict):
         return value

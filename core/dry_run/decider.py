@@ -108,7 +108,7 @@ class Decider:
                 await self._renew(txn, admitted, renewed, result)
             elif admitted is not None and trial.decisions and handler_effects(admitted.route):
                 await self._check_handler_effects(txn, admitted, trial, result)
-        except (Fatal, Unavailable):
+        except Fatal, Unavailable:
             raise
         except CallsExternal:
             result.outcome, result.cause = Outcome.UNKNOWN, "external"

@@ -42,8 +42,6 @@ from holdfast.core.plugin.names import Page, all_names, paced, scan, scan_sorted
 from holdfast.proto.errors import AlreadyExists
 from holdfast.storage.bad_records import BadRecord, MissingRecord, undecodable
 
-N = TypeVar("N", Entity, Group)
-
 AliasKind = Literal["entity", "group"]
 
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
@@ -350,7 +348,7 @@ class Directory:
 
     # --- listing
 
-    def scan(self, kind: str, after: str, *, alphabetical: bool = False) -> AsyncGenerator[str, None]:
+    def scan(self, kind: str, after: str, *, alphabetical: bool = False) -> AsyncGenerator[str]:
         """Yield the keys directly below a prefix such as `entity`, by default in storage order."""
         return (scan_sorted if alphabetical else scan)(self._view, kind, after)
 
@@ -401,14 +399,14 @@ class Directory:
         self._view.put(path, id_.encode())
 
 
-def _require(record: N | None, id_: str) -> N:
+def _require[N: (Entity, Group)](record: N | None, id_: str) -> N:
     """Return the record that an index entry refers to. id_: the entry's content."""
     if record is None:
         raise MissingRecord("an identity store index points to a missing record", id_.encode())
     return record
 
 
-def _verified(record: N, matches: bool) -> N:  # noqa: FBT001
+def _verified[N: (Entity, Group)](record: N, matches: bool) -> N:  # noqa: FBT001
     """Return an indexed record, or raise BadRecord if it does not match the index."""
     if not matches:
         raise BadRecord("an identity store index points to a record without that alias", record.id.encode())

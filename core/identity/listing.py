@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.core.identity.directory import Directory, name_key
 from holdfast.core.identity.fields import Name
 from holdfast.core.plugin import Field, Handler, HandlerContext, Operation, OperationSpec, Response
 from holdfast.core.plugin.names import PAGING, Page, paced, select_page
 from holdfast.proto.errors import NotFound
-
-T = TypeVar("T")
-
 
 NAME_PAGING: Mapping[str, Field] = {**PAGING, "after": Name(PAGING["after"].help, slashes=True)}
 
@@ -22,7 +19,7 @@ def listing(handler: Handler, paging: Mapping[str, Field] = PAGING) -> dict[Oper
     return {Operation.LIST: OperationSpec(handler, "List the IDs or names, with a summary of each.", paging)}
 
 
-async def by_id(
+async def by_id[T](
     ctx: HandlerContext,
     store: Directory,
     kind: str,
@@ -49,7 +46,7 @@ async def by_name(
     find: returns an ID's name in its original case.
     """
 
-    async def names(after: str) -> AsyncGenerator[str, None]:
+    async def names(after: str) -> AsyncGenerator[str]:
         async for key in store.scan(kind, name_key(after), alphabetical=ctx.sorted_lists):
             if (name := await find(await store.named_by(kind, key))) is not None:
                 yield name

@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable
 from datetime import datetime
-from typing import TypeVar
 
 import msgspec
 
@@ -151,14 +150,11 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
         return f"<Group {self.id}>"
 
 
-R = TypeVar("R", Entity, Group)
-
-
 def encode(record: Entity | Group) -> bytes:
     """Encode an identity record for storage."""
     return msgspec.msgpack.encode(record)
 
 
-def decode(record: bytes, kind: type[R]) -> R:
+def decode[R: (Entity, Group)](record: bytes, kind: type[R]) -> R:
     """Decode a stored record. Raises BadRecord."""
     return decode_record(record, kind, "an identity store record")

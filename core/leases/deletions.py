@@ -241,7 +241,7 @@ async def _finish(
                 problem = await queue.hook.attempt(removal, queue.view(txn))
     except BadRecord:
         raise _Unfinished("a stored record is unreadable") from None
-    except (Sealed, Fatal):
+    except Sealed, Fatal:
         raise
     except Exception as error:  # noqa: BLE001  (a plugin may raise anything, with a secret in the message)
         raise _Unfinished(type(error).__name__) from None

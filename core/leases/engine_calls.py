@@ -187,7 +187,7 @@ class LeaseHooks:
             async with asyncio.timeout(LEASE_CALL_S):
                 with calling_for(entry.mount, _tenant_of(entry), LEASE_CALL_S, is_revocation=is_revocation):
                     return await function(context, txn.view(entry.mount_view))
-        except (Sealed, Fatal):
+        except Sealed, Fatal:
             raise
         except passed_on:
             raise

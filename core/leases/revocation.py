@@ -154,7 +154,7 @@ class Revoker:
                 try:
                     await self._checked(txn, self._hooks.revoke(txn, entry, now))
                     finish_revocation(view, entry, now)
-                except (Sealed, Fatal):
+                except Sealed, Fatal:
                     raise
                 except Exception:  # noqa: BLE001  (of the engine, or no room for it: what it is shows when tried alone)
                     txn.roll_back(before)

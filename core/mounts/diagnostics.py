@@ -177,7 +177,7 @@ async def _describe(
 
 async def _check_mount(
     ctx: HandlerContext, txn: Transaction, scope: Scope, mount: MountedEngine, config: MountConfig
-) -> AsyncGenerator[Finding, None]:
+) -> AsyncGenerator[Finding]:
     """Yield a mount's findings. A defect in its check becomes a finding, so that it does not hide the other mounts."""
     context = HandlerContext(
         operation=Operation.READ,

@@ -7,12 +7,9 @@ is not true of other engines. Rewriting the secrets was rejected: a move cannot 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.proto.errors import NO_ROUTE, InvalidArgument, NotFound
-
-T = TypeVar("T")
 
 
 def former_paths_after_move(mount: Mount, source: str, target: str) -> tuple[str, ...]:
@@ -22,7 +19,7 @@ def former_paths_after_move(mount: Mount, source: str, target: str) -> tuple[str
     return tuple(path for path in (*mount.former_paths, source) if path != target)
 
 
-async def follow_moves(
+async def follow_moves[T](
     table: MountTable,
     path: str,
     failure: InvalidArgument | NotFound,

@@ -86,6 +86,6 @@ def _parameters(description: Description, item: dict[str, Any]) -> dict[str, dic
                 name = body["content"]["application/json"]["schema"]["$ref"].rpartition("/")[2]
                 properties = description.openapi.components.schemas[name].get("properties", {})
                 found |= {name: dict(schema) for name, schema in properties.items()}
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         pass
     return found

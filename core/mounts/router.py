@@ -227,7 +227,7 @@ class Router:
         try:
             found = self.find(_NO_MOUNTS, request.path, request.operation, ROOT)
             operation = _operation(found.spec, request)
-        except (InvalidArgument, NotFound, Unimplemented):
+        except InvalidArgument, NotFound, Unimplemented:
             return None
         if operation.action is None:
             return None

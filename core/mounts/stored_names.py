@@ -177,7 +177,7 @@ class StoredNames:
             raise InvalidArgument("each request must be an operation, a space and a path", field="requests") from None
         try:
             route = self._find(await mount_table(txn, ctx.scope), path, operation, ctx.scope)
-        except (InvalidArgument, NotFound, Unimplemented):
+        except InvalidArgument, NotFound, Unimplemented:
             return None
         capture = "path" if "path" in route.fields else "name"
         if route.mount is None or route.mount.kind is not Kind.SECRET or not route.fields.get(capture):

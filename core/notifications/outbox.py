@@ -255,7 +255,7 @@ class Outbox:
         self._writes[f"{PROGRESS}/{subscription_id}"] = progress
 
 
-async def load_folder(txn: Transaction, folder: str, kind: type[R]) -> tuple[Mapping[str, R], Sequence[str]]:
+async def load_folder[R](txn: Transaction, folder: str, kind: type[R]) -> tuple[Mapping[str, R], Sequence[str]]:
     """Return a folder's records by name, and the names of those that cannot be read. Run it under `checked_job`."""
     found = {}
     damaged = []

@@ -166,7 +166,7 @@ def _check_ca(ca_cert: str) -> None:
         if "PRIVATE KEY" not in ca_cert:
             shared_context(TlsSettings(ca_cert))
             return
-    except (OSError, ValueError):
+    except OSError, ValueError:
         pass
     raise InvalidArgument("ca_cert must be certificates in PEM format, without a private key", field="ca_cert")
 

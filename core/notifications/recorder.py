@@ -207,7 +207,7 @@ class Recorder:
     async def _record_transition(self, transition: Transition) -> None:
         try:
             found = await self._services.source.read(transition)
-        except (TornRead, UnknownTerm, Inconsistent):
+        except TornRead, UnknownTerm, Inconsistent:
             self._outbox.add_gap(self.subscriptions, GapReason.INTERRUPTED)
             return
         selected = []
@@ -276,7 +276,7 @@ async def _select(
         try:
             if await sees(subscription):
                 selected.append(subscription)
-        except (Conflict, Inconsistent):  # the sender decides
+        except Conflict, Inconsistent:  # the sender decides
             selected.append(subscription)
         if not count % 10:
             await asyncio.sleep(0)

@@ -22,6 +22,6 @@ async def review_owners(rights: OwnerRights, subscriptions: Sequence[Subscriptio
                 entitled.add(subscription.id)
             if loss is None or loss.is_final:  # a suspension is reported like a failure: once it has lasted
                 outbox.set_warnings(subscription.id, await rights.list_warnings(subscription))
-        except (Conflict, Inconsistent):  # such as a policy of this owner; the others must not wait for its repair
+        except Conflict, Inconsistent:  # such as a policy of this owner; the others must not wait for its repair
             continue
     return entitled

@@ -174,7 +174,7 @@ class Senders:
         """Make one attempt. Raises _Held."""
         try:
             result = await self._send(subscription, waiting)
-        except (_Held, Unavailable, Overloaded, Conflict, OutcomeUnknown):
+        except _Held, Unavailable, Overloaded, Conflict, OutcomeUnknown:
             raise _Held from None
         except Exception as error:  # noqa: BLE001  (its message may contain the URL)
             if is_local_damage(error):

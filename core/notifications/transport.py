@@ -99,7 +99,7 @@ def _parse_retry_after(text: str) -> float | datetime:
         return float(text)
     try:
         moment = parsedate_to_datetime(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
     return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
 

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Self, TypeVar
+from typing import Self
 
 from holdfast.common import http
 from holdfast.common.network.errors import failed_step
 from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.destinations import Outcome
-
-T = TypeVar("T")
 
 PATIENCE_S = 5.0
 """How long a server must have failed to accept a connection, before a timeout counts against it."""
@@ -88,7 +86,7 @@ def cap_timeout(timeout_s: float) -> float:
     return max(_TIMEOUT_S_MIN, min(timeout_s, current_caller().remaining_s()))
 
 
-def prefer_working(servers: Iterable[T], address_of: Callable[[T], str]) -> list[T]:
+def prefer_working[T](servers: Iterable[T], address_of: Callable[[T], str]) -> list[T]:
     """Return alternative servers in their order, except that those that recently kept a caller waiting come last."""
     return sorted(servers, key=lambda server: is_avoided(address_of(server)))
 

@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from holdfast.common import http
 from holdfast.core.outbound.attempts import is_caused_by
@@ -14,8 +14,6 @@ from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.proto.errors import Cancelled, InvalidArgument, Rejected, Unavailable, Unreachable
-
-T = TypeVar("T")
 
 REUSE_S = 10
 """How long a server's response is reused, so that login attempts cannot flood the server."""
@@ -26,7 +24,7 @@ TIMEOUT_S = 30.0
 _FAILURE_MEMORY_S = 60
 
 
-class SharedFetch(Generic[T]):
+class SharedFetch[T]:
     """Runs a fetch in its own task and lane, so that no caller's deadline or cancellation affects the others.
 
     It reuses only responses, including errors. Whether to call a server that does not respond is up to its breaker.
@@ -73,11 +71,11 @@ class SharedFetch(Generic[T]):
             raise Rejected(error.message) from None
 
 
-def _error_of(task: asyncio.Task[T]) -> BaseException | None:
+def _error_of[T](task: asyncio.Task[T]) -> BaseException | None:
     return Cancelled("this node is stopping: retry the request") if task.cancelled() else task.exception()
 
 
-def _has_response(task: asyncio.Task[T]) -> bool:
+def _has_response[T](task: asyncio.Task[T]) -> bool:
     error = _error_of(task)
     if isinstance(error, Unreachable):
         return not is_caused_by(error, http.HttpError)

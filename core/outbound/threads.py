@@ -112,14 +112,15 @@ class Slot:
             cleanup = stack.pop_all()
         job.add_done_callback(lambda _: cleanup.close())
         job.add_done_callback(lambda _: job.cancelled() or job.exception())  # or asyncio logs an abandoned call's error
-        return await asyncio.shield(job)
+        result: T = await asyncio.shield(job)
+        return result
 
     def _release(self) -> None:
         self._lane.release(self._tenant)
         self._shared.schedule_expiry()
 
 
-def run_on_loop(function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any) -> T:
+def run_on_loop[T](function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any) -> T:
     """Mark a call that does not block: `await ctx.compute(run_on_loop, function, ...)`, with `calls_external`.
 
     The coroutine function gets a `Slot` before its other arguments. `RequestThreads` awaits it without a thread.
@@ -127,12 +128,14 @@ def run_on_loop(function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any) 
     return asyncio.run(_await_in_slot(function, *args))
 
 
-async def _await_in_slot(function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any, continues: bool = False) -> T:
+async def _await_in_slot[T](
+    function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any, continues: bool = False
+) -> T:
     async with Slot(continues=continues) as slot:
         return await function(slot, *args)
 
 
-async def run_in_thread(function: Callable[..., T], /, *args: Any, continues: bool = False) -> T:
+async def run_in_thread[T](function: Callable[..., T], /, *args: Any, continues: bool = False) -> T:
     """Run a function for the current caller. Raises Overloaded if it gets no thread before the deadline.
 
     If the caller is cancelled, the function continues and holds its slots until it returns.

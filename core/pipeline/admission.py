@@ -501,7 +501,7 @@ class Admission:
                     operation = await self._effective_operation(target.txn, route, context)
                 except Fatal:
                     raise
-                except (HoldfastError, KeyError):
+                except HoldfastError, KeyError:
                     pass  # the existence check itself failed, or needs a parameter, so the write counts as an update
         return self._access(target, operation, sudo=sudo)
 

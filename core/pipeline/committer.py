@@ -232,7 +232,7 @@ class Committer:
             return Evaluated(await recorder.open(recorded))
         try:
             txn, evaluated = await self.evaluate_optimistically(call, evaluate, begun)
-        except (Unauthenticated, InvalidArgument, NotFound, AlreadyExists, Conflict):
+        except Unauthenticated, InvalidArgument, NotFound, AlreadyExists, Conflict:
             if recorder is not None and await self.consensus.duplicate_of(recorder.key) is not None:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
             raise
@@ -297,7 +297,7 @@ class Committer:
         call.deadline.sent = True  # the request has taken effect in part
         try:
             return await work(partial(self.commit_change, call))
-        except (Fatal, FollowUpFailed):
+        except Fatal, FollowUpFailed:
             raise
         except HoldfastError as error:
             raise OutcomeUnknown(
@@ -345,7 +345,7 @@ class Committer:
             outcome = await self._send(call, proposal, timeout_s)
         except OutcomeUnknown:
             raise
-        except (HoldfastError, HandOver):
+        except HoldfastError, HandOver:
             call.deadline.sent = was_sent
             raise
         call.deadline.sent = was_sent

@@ -87,7 +87,7 @@ class Deadline:
 
 
 @types.coroutine
-def _finish(work: Coroutine[Any, Any, T], waits_for: Any, overdue: Callable[[], bool]) -> Generator[Any, Any, T]:
+def _finish[T](work: Coroutine[Any, Any, T], waits_for: Any, overdue: Callable[[], bool]) -> Generator[Any, Any, T]:
     """Run the remaining steps of a coroutine. waits_for: the value that its last step yielded."""
     try:
         while True:

@@ -238,7 +238,7 @@ class EffectGuard:
     def _match(self, table: MountTable, scope: Scope, path: str, operation: Operation) -> MatchedPath | None:
         try:
             return self.router.find(table, path, operation, scope)
-        except (NotFound, InvalidArgument, Unimplemented):
+        except NotFound, InvalidArgument, Unimplemented:
             return None
 
 

@@ -61,7 +61,7 @@ async def _select(spec: OperationSpec, shows: EntryFilter, ctx: HandlerContext, 
         return await filter_response(await spec.handler(ctx, view), shows)
     merged: dict[str, Any] = {}
 
-    async def visible_keys(_after: str) -> AsyncGenerator[str, None]:
+    async def visible_keys(_after: str) -> AsyncGenerator[str]:
         async for data in _read_pages(spec, ctx, view):
             info = data.get(_INFO_FIELD) or {}
             merged.update((name, {}) for name in data.keys() - merged.keys())
@@ -74,9 +74,7 @@ async def _select(spec: OperationSpec, shows: EntryFilter, ctx: HandlerContext, 
     return _respond(merged, await select_page(ctx, visible_keys, presorted=True))
 
 
-async def _read_pages(
-    spec: OperationSpec, ctx: HandlerContext, view: StorageView
-) -> AsyncGenerator[Mapping[str, Any], None]:
+async def _read_pages(spec: OperationSpec, ctx: HandlerContext, view: StorageView) -> AsyncGenerator[Mapping[str, Any]]:
     """Yield the data of the handler's pages, from the request's cursor to the end of the list.
 
     Each page is twice as long as the one before, because some handlers read their whole list for every page.

@@ -44,7 +44,7 @@ async def find_key_version(
             return await read_version(mount, f"/keys/{name}")
         except (InvalidArgument, NotFound) as failure:
             return await follow_moves(table, f"{mount}/keys/{name}", failure, read_version)
-    except (InvalidArgument, NotFound, Unimplemented):
+    except InvalidArgument, NotFound, Unimplemented:
         if routed.target.call.is_remote:  # a worker process loads only some engines
             raise HandOver from None
         return None

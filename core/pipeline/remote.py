@@ -90,7 +90,7 @@ class RemoteWritePath(WritePath):
         """Commit a request, or raise HandOver so that the leader decides it, and counts it if it fails."""
         try:
             return (await self._authorize_and_commit(Write(call), begun)).response
-        except (OutcomeUnknown, Fatal, Sealed, Overloaded):
+        except OutcomeUnknown, Fatal, Sealed, Overloaded:
             raise
         except HoldfastError:
             if call.committed:

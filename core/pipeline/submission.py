@@ -86,7 +86,7 @@ class BatchReceiver:
         """
         try:
             return await self._order(sender, payload)
-        except (OutcomeUnknown, Fatal):
+        except OutcomeUnknown, Fatal:
             raise
         except HoldfastError:
             return REJECTED

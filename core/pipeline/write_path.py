@@ -126,7 +126,7 @@ class WritePath:
         call = write.call
         try:
             evaluated = await self._authorize_and_commit(write, begun)
-        except (OutcomeUnknown, Fatal):
+        except OutcomeUnknown, Fatal:
             raise
         except HoldfastError as error:
             await self._stages.secondary.release_approval(write)
@@ -218,7 +218,7 @@ class WritePath:
                     stages.postprocessor.ended(write)
                     if login is not None:
                         stages.logins.count(call, login)
-        except (Unauthenticated, PermissionDenied):
+        except Unauthenticated, PermissionDenied:
             if login is not None:
                 await stages.logins.lock_out(call, login)
             raise

@@ -10,15 +10,12 @@ import enum
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TypeVar
 
 from holdfast.core.plugin.helpers.candidate_index import CandidateIndex
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.request import Operation
 from holdfast.storage.view import View, transaction_of
-
-R = TypeVar("R")
 
 EXPIRY_WARNING = timedelta(days=30)
 
@@ -159,7 +156,7 @@ async def read_briefly(view: StorageView, path: str) -> bytes | None:
     return record
 
 
-def check_records(
+def check_records[R](
     path: str, record_type: type[R], inspect: Callable[[AttentionContext, str, R], Iterable[Item]]
 ) -> RecordCheck:
     """Return a check that needs only each record's name and content."""

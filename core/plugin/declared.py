@@ -21,7 +21,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 from collections.abc import Mapping
-from typing import Any, NamedTuple, TypeVar, get_type_hints
+from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
 
@@ -29,8 +29,6 @@ from holdfast.core.plugin.fields import Field, FormHints, NullMap, Object, missi
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.storage.feature_level import FeatureLevel
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 _NO_EFFECT = "Stored and returned, but has no effect"
 
@@ -123,7 +121,7 @@ def parameters(kind: type[msgspec.Struct], *, replaces: bool = False) -> dict[st
     return fields
 
 
-def updated(
+def updated[S: msgspec.Struct](
     record: S | type[S], data: Mapping[str, Any], *, aliases: Mapping[str, str] | None = None, **rest: Any
 ) -> S:
     """Return a record with a request's parameters applied. Raises InvalidArgument if a required one is missing.
@@ -156,7 +154,7 @@ def updated(
     return kind(**values | rest) if before is None else msgspec.structs.replace(before, **values | rest)
 
 
-def unwritten(record: S, name: str) -> S:
+def unwritten[S: msgspec.Struct](record: S, name: str) -> S:
     """Return a record that does not remember how, or whether, a parameter was written."""
     written = tuple(spelling for spelling in getattr(record, "written", ()) if spelling.parameter != name)
     return msgspec.structs.replace(record, written=written)

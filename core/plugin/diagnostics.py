@@ -8,15 +8,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from holdfast.common import insecure
 from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import InvalidArgument
-
-R = TypeVar("R")
 
 
 @dataclass(frozen=True)
@@ -46,14 +44,14 @@ class Diagnoses(Protocol):
         ...
 
 
-async def stored_records(view: StorageView, folder: str, kind: type[R]) -> AsyncIterator[tuple[str, R]]:
+async def stored_records[R](view: StorageView, folder: str, kind: type[R]) -> AsyncIterator[tuple[str, R]]:
     """Yield the name and the decoded record of everything at any depth below a storage folder."""
     async for name in scan_tree(view, folder):
         if (record := await find(view, f"{folder}/{name}", kind)) is not None:
             yield name, record
 
 
-def revalidate(path: str, validate: Callable[[R], object], record: R) -> list[Finding]:
+def revalidate[R](path: str, validate: Callable[[R], object], record: R) -> list[Finding]:
     """Run a write's validation on a stored record. Return one finding if it raises InvalidArgument, otherwise none."""
     try:
         validate(record)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -25,7 +25,7 @@ Adopt = Callable[[HandlerContext, StorageView, str, R | None, R], Awaitable[None
 
 
 @dataclass(frozen=True, kw_only=True)
-class ServedPassword(Generic[R]):
+class ServedPassword[R: Any]:
     """Lets the repair ensure that a password which clients read works."""
 
     fields: tuple[str, ...]
@@ -37,7 +37,7 @@ class ServedPassword(Generic[R]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class SeparatePassword(Generic[R]):
+class SeparatePassword[R: Any]:
     """Lets the repair recover a password that is stored outside its record. A `str` argument is the record's name."""
 
     complete: Callable[[StorageView, str, R, datetime], Awaitable[R]]
@@ -53,7 +53,7 @@ class SeparatePassword(Generic[R]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class RotatedRecords(Generic[R]):
+class RotatedRecords[R: Any]:
     """Records that hold the password or key of an external account."""
 
     path: str
@@ -98,7 +98,7 @@ class ExternalState:
     """Returns the paths that the revocation of one lease needs, given its private data."""
 
 
-def with_fields(stored: R | None, newer: R, *names: str) -> R:
+def with_fields[R: Any](stored: R | None, newer: R, *names: str) -> R:
     """Return the stored record with some fields of a newer one or, if there is none, the newer one."""
     if stored is None:
         return newer

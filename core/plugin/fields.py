@@ -431,7 +431,7 @@ class Base64(Field):
             if len(value) > (self.bytes_max + 2) // 3 * 4:
                 raise ValueError
             decoded = base64.b64decode(value, validate=True)
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             # Not chained: the cause may quote the value.
             raise InvalidArgument(
                 f"{name} must be base64 of at most {self.bytes_max} bytes", field=name, details=UNDECODABLE

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -14,10 +14,8 @@ from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import InvalidArgument, NotFound
 
-R = TypeVar("R", bound=Record)
 
-
-class Folder(Generic[R]):
+class Folder[R: Record]:
     """The records at <path>/<name>. Subclass it to customize an operation.
 
     one: the noun for one record in errors.

@@ -178,7 +178,7 @@ def _parse_mapping(value: Any) -> dict[str, Any] | None:
     if isinstance(value, str) and value.lstrip().startswith("{"):
         try:
             value = json.loads(value)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
     value = {} if value == "" else coerce_map(coerce_pairs(value))
     return {key: coerce_text(item) for key, item in value.items()} if isinstance(value, dict) else None

@@ -17,14 +17,12 @@ from bisect import bisect_right
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.core.plugin.fields import INTEGER_MAX, Field, Integer
 from holdfast.core.plugin.forms import After
 from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.proto.errors import NotFound
-
-T = TypeVar("T")
 
 NAMES_MAX = 10_000
 """The largest page of keys for a plug-in that declares the deprecated `LIST` paging parameters."""
@@ -66,7 +64,7 @@ LIST: Mapping[str, Field] = {
 }
 """Deprecated: use PAGING. For released plug-ins, which rely on `limit` always being a number."""
 
-Source = Callable[[str], AsyncGenerator[str, None]]
+Source = Callable[[str], AsyncGenerator[str]]
 """Yields the keys of a list in storage order, starting after the given key ("" for the beginning)."""
 
 
@@ -83,7 +81,7 @@ class Page:
         return (f'there may be more: go on with after="{self.keys[-1]}"',) if self.more else ()
 
 
-async def scan(view: StorageView, folder: str, after: str = "") -> AsyncGenerator[str, None]:
+async def scan(view: StorageView, folder: str, after: str = "") -> AsyncGenerator[str]:
     """Yield every name directly below a folder, in storage order. A name that exists throughout is yielded once."""
     while True:
         names = await view.list(folder, after=after, limit=BATCH)
@@ -110,14 +108,14 @@ async def sorted_names(view: StorageView, folder: str) -> Sequence[str]:
     return await _sort(scan(view, folder)) if names is None else names
 
 
-async def scan_sorted(view: StorageView, folder: str, after: str = "") -> AsyncGenerator[str, None]:
+async def scan_sorted(view: StorageView, folder: str, after: str = "") -> AsyncGenerator[str]:
     """Yield the names directly below a folder that sort after `after`, in alphabetical order."""
     names = await sorted_names(view, folder)
     async for index in paced(range(bisect_right(names, after), len(names))):
         yield names[index]
 
 
-async def paced(items: Iterable[T]) -> AsyncGenerator[T, None]:
+async def paced[T](items: Iterable[T]) -> AsyncGenerator[T]:
     """Yield the items, and let the event loop run between batches: for loops that read a record per key."""
     for count, item in enumerate(items, 1):
         yield item
@@ -157,7 +155,7 @@ async def select_page(ctx: HandlerContext, source: Source, *, presorted: bool = 
     return Page(keys) if limit is None else Page(keys[:limit], more=len(keys) > limit)
 
 
-async def read_page(keys: AsyncGenerator[str, None], limit: int | None) -> Page:
+async def read_page(keys: AsyncGenerator[str], limit: int | None) -> Page:
     """Read up to `limit` keys, or all of them if it is None.
 
     A record "a" and a folder "a/" have the same position in storage order, so a page never ends between them and may

@@ -51,7 +51,9 @@ class Attempt(Protocol):
         ...
 
 
-async def run_directly(_path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments) -> T | None:
+async def run_directly[*Arguments, T](
+    _path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments
+) -> T | None:
     """Implement `Attempt` for a request, which fails with its item."""
     return await work(*args)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -19,15 +19,12 @@ class Record(Protocol):
         """The record's format version. This release reads and writes 1."""
 
 
-R = TypeVar("R")
-
-
-async def find(view: StorageView, path: str, kind: type[R]) -> R | None:
+async def find[R](view: StorageView, path: str, kind: type[R]) -> R | None:
     """Return the record at a path, or None. Raises BadRecord."""
     return decoded(kind, await view.get(path))
 
 
-def decoded(kind: type[R], record: bytes | None) -> R | None:
+def decoded[R](kind: type[R], record: bytes | None) -> R | None:
     """Decode a stored record; None stays None. Raises BadRecord."""
     return decode_record(record, kind, "a mount's record")
 

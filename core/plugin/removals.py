@@ -96,7 +96,7 @@ class Removals:
         obligation = removal.obligation = _with_corrected_times(removal.obligation, now)
         try:
             await self._remove(removal, view)
-        except (Sealed, Fatal, BadRecord):
+        except Sealed, Fatal, BadRecord:
             raise
         except (HoldfastError, NothingDone) as failure:
             error = failure.error if isinstance(failure, NothingDone) else failure

@@ -24,7 +24,7 @@ async def walk(view: StorageView, path: str, *, after: str = "", limit: int = PA
 
 async def scan_tree(
     view: StorageView, path: str, after: str = "", *, alphabetical: bool = False, prefixes: Sequence[str] = ("",)
-) -> AsyncGenerator[str, None]:
+) -> AsyncGenerator[str]:
     """Yield the path of every record at any depth below `path`, starting after `after`.
 
     alphabetical: use alphabetical order instead of the order of `walk`.
@@ -44,7 +44,7 @@ class _Tree:
         self._prefixes = prefixes
         self._visited = 0
 
-    async def stored(self, folder: str, after: str) -> AsyncGenerator[str, None]:
+    async def stored(self, folder: str, after: str) -> AsyncGenerator[str]:
         """Yield the paths below a folder in storage order. after: relative to the folder."""
         head, _, rest = after.partition("/")
         if head:
@@ -60,7 +60,7 @@ class _Tree:
             else:
                 yield folder + name
 
-    async def alphabetical(self, folder: str, after: str) -> AsyncGenerator[str, None]:
+    async def alphabetical(self, folder: str, after: str) -> AsyncGenerator[str]:
         """Yield the paths below a folder in alphabetical order. after: relative to the folder; it need not exist."""
         names = await sorted_names(self._view, self._absolute(folder))
         start = bisect_right(names, after)

@@ -131,7 +131,7 @@ def zone_of(name: str) -> ZoneInfo | None:
     """Return a time zone, or None if it is unknown."""
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         return None
 
 

@@ -497,7 +497,7 @@ class _CapabilityQueries:
         """Return the route of a path, or None if this namespace has no such route."""
         try:
             return None if self._find is None else self._find(table, path, operation, scope)
-        except (InvalidArgument, NotFound, Unimplemented):
+        except InvalidArgument, NotFound, Unimplemented:
             return None
 
     async def _acl(self, view: StorageView, holder: _PolicyHolder) -> Acl:
@@ -542,7 +542,7 @@ def _explain(decision: Decision, acl: Acl) -> dict[str, Any]:
 
 
 def _explain_events(decision: Decision, acl: Acl) -> dict[str, Any]:
-    explanation = _explain(decision, acl) | {"effects_not_evaluated": []}
+    explanation: dict[str, Any] = _explain(decision, acl) | {"effects_not_evaluated": []}
     if decision.allowed and decision.deciding is not None:
         types = ", ".join(sorted(decision.deciding.event_types))
         explanation["detail"] = f"the deciding rule allows events of these types: {types}"

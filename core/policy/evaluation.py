@@ -67,7 +67,7 @@ class FilteredList(NamedTuple):
         try:
             path = self.list_filter.render(self.path, key).removeprefix("/")
             split(path, operation)
-        except (TemplateError, InvalidArgument):
+        except TemplateError, InvalidArgument:
             return None
         return AccessRequest(policy_path(path, operation), operation)
 

@@ -87,7 +87,7 @@ def make_safe(text: str) -> tuple[str, str]:
         return text, ""
     try:
         rewritten = _deny_invalid_rules(text)
-    except (HclError, InvalidArgument):
+    except HclError, InvalidArgument:
         rewritten = None
     if rewritten is None or _find_problem(rewritten):
         return (

@@ -7,7 +7,6 @@ rule "charset" { charset = "abcdefghijklmnopqrstuvwxyz"  min-chars = 1 }
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -27,8 +26,6 @@ LENGTH_MIN, LENGTH_MAX = 4, 100
 TEXT_BYTES_MAX = 16 * 1024
 
 _FOLDER = "password-policy"
-
-T = TypeVar("T")
 
 
 class Charset(msgspec.Struct, frozen=True):
@@ -116,7 +113,7 @@ def _integer(item: Item, lowest: int, highest: int) -> int:
     return value
 
 
-def _choose(values: Sequence[T], random_bytes: Callable[[int], bytes]) -> T:
+def _choose[T](values: Sequence[T], random_bytes: Callable[[int], bytes]) -> T:
     return values[_random_below(len(values), random_bytes)]
 
 

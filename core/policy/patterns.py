@@ -9,9 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 Priority = tuple[int, bool, int, int, str]
 
@@ -64,7 +61,7 @@ def _covers(glob: str, segment: str) -> bool:
     return glob.endswith("*") and segment.startswith(glob[:-1])
 
 
-class _Node(Generic[T]):
+class _Node[T]:
     __slots__ = ("any_segment", "children", "exact", "prefixes", "some")
 
     def __init__(self) -> None:
@@ -75,7 +72,7 @@ class _Node(Generic[T]):
         self.some = False  # a pattern matches only some of the direct children
 
 
-class Trie(Generic[T]):
+class Trie[T]:
     """Maps patterns to values.
 
     The cost of a lookup depends on the path's length, the matches and the branches that `+` adds, not on the number of
@@ -133,7 +130,7 @@ class Trie(Generic[T]):
         return hits
 
 
-def _child(node: _Node[T], segment: str) -> _Node[T]:
+def _child[T](node: _Node[T], segment: str) -> _Node[T]:
     if segment != "+":
         return node.children.setdefault(segment, _Node())
     if node.any_segment is None:
@@ -141,7 +138,7 @@ def _child(node: _Node[T], segment: str) -> _Node[T]:
     return node.any_segment
 
 
-def _step(nodes: Sequence[_Node[T]], segment: str) -> Iterator[_Node[T]]:
+def _step[T](nodes: Sequence[_Node[T]], segment: str) -> Iterator[_Node[T]]:
     for node in nodes:
         child = node.children.get(segment)
         if child is not None:

@@ -229,7 +229,7 @@ def _compile(name: str, text: str) -> Acl:
         raise UndecodableRecord("a stored policy cannot be parsed") from None
 
 
-async def _run_inline(function: Callable[..., T], *arguments: Any) -> T:
+async def _run_inline[T](function: Callable[..., T], *arguments: Any) -> T:
     return function(*arguments)
 
 

@@ -40,7 +40,7 @@ class Rate(Field):
     def read(self, value: Any, name: str) -> Any:
         try:
             rate = float(value) if isinstance(value, str | int | float) and not isinstance(value, bool) else math.nan
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             rate = math.nan
         if not 0.0 < rate <= RATE_MAX:
             raise InvalidArgument(f"{name} must be a number greater than 0 and at most {RATE_MAX:.0f}", field=name)

@@ -11,7 +11,7 @@ the same path with "*".
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 
@@ -99,7 +99,7 @@ class Rule(Protocol):
 R = TypeVar("R", bound=Rule)
 
 
-class Rules(Generic[R]):
+class Rules[R: Rule]:
     """Compiled rules. A lookup is linear in the path's depth and in the number of rules with "*"."""
 
     def __init__(self, rules: Iterable[tuple[str, R]]) -> None:

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import contextvars
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from holdfast.common.tasks import BackgroundTasks
-
-T = TypeVar("T")
 
 READS_MAX = 64
 """The size of a batch, which is served without yielding to other tasks."""
 
 
-class BatchQueue(Generic[T]):
+class BatchQueue[T]:
     """Serves each batch in its own task, which has no request's context variables. One starts in each iteration."""
 
     def __init__(self, serve: Callable[[list[T]], Awaitable[None]]) -> None:

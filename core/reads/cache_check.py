@@ -127,9 +127,9 @@ class CacheCheck:
             checked = await self.intake.committer.current(read, self.reads.check)
         except Fatal:
             raise
-        except (NotFound, Unimplemented):  # a path without a read has no restriction, unlike a secret without its key
+        except NotFound, Unimplemented:  # a path without a read has no restriction, unlike a secret without its key
             return read.route is None
-        except (HoldfastError, NeedsAuthorization):
+        except HoldfastError, NeedsAuthorization:
             return False
         if checked.value not in (ValueState.READABLE, ValueState.MISSING):
             return False
@@ -148,6 +148,6 @@ class CacheCheck:
                 await self.intake.committer.current(read, self.reads.check)
             except Fatal:
                 raise
-            except (HoldfastError, NeedsAuthorization):
+            except HoldfastError, NeedsAuthorization:
                 return False
         return True

@@ -61,7 +61,7 @@ class ReadForwarder:
         self._in_flight += 1
         try:
             response = await self.dispatcher.link.forward_read(call.request, call.deadline.remaining_s() / 2)
-        except (Unavailable, OutcomeUnknown, Overloaded, Unimplemented):  # Unimplemented: an earlier release leads
+        except Unavailable, OutcomeUnknown, Overloaded, Unimplemented:  # Unimplemented: an earlier release leads
             return None
         finally:
             self._in_flight -= 1

@@ -227,7 +227,7 @@ class ReadPath:
                 return await _count(await self.write(call))
             except HandOver:
                 return await _count(await self.hand_over(call))
-            except (AuditFailed, NotLeader):
+            except AuditFailed, NotLeader:
                 raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:
                 audit.add(index, call.trail.broker, call.trail.lines_of(error))
@@ -260,7 +260,7 @@ class ReadPath:
             raise MustWrite  # even its authorization may need the plugin, which runs on the leader
         try:
             token = await self.admission.identify(target)
-        except (PermissionDenied, NamespaceLocked):
+        except PermissionDenied, NamespaceLocked:
             if self.admission.consumes_use(target):  # a denied request also consumes a use
                 raise MustWrite from None
             raise

@@ -112,7 +112,7 @@ class RemovalJob:
             try:
                 if await self._advance(key) and key in self._pending:
                     self._pending.remove(key)
-            except (_Outdated, Conflict):  # the others must not wait for it
+            except _Outdated, Conflict:  # the others must not wait for it
                 continue
             except Inconsistent:
                 self._retry_at_s[key] = self._runtime.monotonic() + _RETRY_S
@@ -281,7 +281,7 @@ class RemovalJob:
         return Transaction(self._consensus, self._barrier())
 
 
-def _pages(items: Sequence[T]) -> list[Sequence[T]]:
+def _pages[T](items: Sequence[T]) -> list[Sequence[T]]:
     return [items[start : start + _PAGE] for start in range(0, len(items), _PAGE)]
 
 

@@ -6,11 +6,9 @@ import math
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator
 from operator import attrgetter
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from holdfast.storage.redacted import Redacted
-
-T = TypeVar("T", bound=Hashable)
 
 SLOTS_PER_RESERVED = 9
 """A namespace, a mount and a client each leave one slot free for every nine that they hold."""
@@ -45,7 +43,7 @@ class Consumer(NamedTuple):
     rejected: int
 
 
-class _Group(Generic[T]):
+class _Group[T: Hashable]:
     """The whole resource, a namespace with its descendants, a namespace alone, a mount or a client.
 
     It exists only while it holds or awaits a slot.
@@ -76,7 +74,7 @@ _IN_USE = attrgetter("in_use")
 _WAITING = attrgetter("waiting")
 
 
-class FairQueue(Generic[T]):
+class FairQueue[T: Hashable]:
     """Shares `capacity` slots by namespace, then by mount, then by client. An item stands for one waiting user."""
 
     def __init__(self, capacity: float = math.inf) -> None:
@@ -225,7 +223,7 @@ class FairQueue(Generic[T]):
         return groups
 
 
-def _prune(groups: list[_Group[T]]) -> None:
+def _prune[T: Hashable](groups: list[_Group[T]]) -> None:
     parent = groups[0]
     for group in groups[1:]:
         if not (group.in_use or group.waiting):

@@ -91,7 +91,7 @@ async def _examine(router: Router, txn: Transaction, request: Request) -> Doubt 
     try:
         found = router.find(table, place.path, request.operation, place.scope)
         data = router.resolve(found, request, vault_mode=vault_mode).data
-    except (InvalidArgument, NotFound, Unimplemented):
+    except InvalidArgument, NotFound, Unimplemented:
         return None
     return find_doubt(request, found, data, _find_narrower(router, table, place, found, request.operation))
 
@@ -102,7 +102,7 @@ def _find_narrower(
     """Return the route that has the same operation as `found`, and one more segment, which it captures."""
     try:
         longer = router.find(table, f"{place.path}/{_ANY_SEGMENT}", operation, place.scope)
-    except (InvalidArgument, NotFound, Unimplemented):
+    except InvalidArgument, NotFound, Unimplemented:
         return None
     operations = _PUTS if operation in _PUTS else {operation}
     has_one_more = longer.endpoint.pattern.count("/") == found.endpoint.pattern.count("/") + 1

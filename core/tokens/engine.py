@@ -429,7 +429,7 @@ async def _revoke_orphan(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-async def _scan_accessors(ctx: HandlerContext, tree: StorageView) -> AsyncGenerator[str, None]:
+async def _scan_accessors(ctx: HandlerContext, tree: StorageView) -> AsyncGenerator[str]:
     """Yield the accessors that follow the request's cursor: this cluster's, and then the replicated ones."""
     assert isinstance(tree, Transaction)
     after = ctx.data["after"]

@@ -62,6 +62,6 @@ async def scope_of_accessor(
                     return scope
             elif global_store.is_global(accessor) and await txn.get(scope.shared(MOUNTS_NAME)) is None:
                 fallback = scope  # a replication filter excludes the namespace, so other clusters may have the key
-        except (BadRecord, NotFound):
+        except BadRecord, NotFound:
             fallback = scope  # the token may be there, so the request fails there unless another namespace has it
     return fallback

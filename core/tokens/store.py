@@ -320,9 +320,7 @@ async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:
     return None if record is None else decode(record)
 
 
-async def accessors(
-    view: StorageView, after: str, *, now: datetime, mounted: Container[str]
-) -> AsyncGenerator[str, None]:
+async def accessors(view: StorageView, after: str, *, now: datetime, mounted: Container[str]) -> AsyncGenerator[str]:
     """Yield the accessors that `by_accessor` finds, in storage order from `after`, whose token may have ended since."""
     async for name in scan(view, "accessor", (await _hashes(view)).accessor(after) if after else ""):
         token_hash = await view.get(f"accessor/{name}")

@@ -78,7 +78,7 @@ class Publisher:
     async def _read(self, transition: Transition) -> Sequence[Event | Gap]:
         try:
             return await self._source.read(transition)
-        except (TornRead, UnknownTerm):  # the earlier record may belong to a keyring that was replaced
+        except TornRead, UnknownTerm:  # the earlier record may belong to a keyring that was replaced
             self.interrupt_all()
         except Fatal:
             raise

@@ -345,7 +345,7 @@ class Watches:
             try:
                 if not access.folder and (await self._describe(access.view_prefix, access.path, None)).is_restricted:
                     indexes.append(index)
-            except (Inconsistent, TornRead):
+            except Inconsistent, TornRead:
                 indexes.append(index)
         return indexes
 
@@ -464,7 +464,7 @@ class Watches:
             what = await self._describe(places[0].view_prefix, path, applied.changed)
             message = Changed(applied.before, what)
             is_restricted = what.is_restricted
-        except (Inconsistent, TornRead):  # the watchers read it again, and other watches continue
+        except Inconsistent, TornRead:  # the watchers read it again, and other watches continue
             message = Resynchronize(applied.before)
             is_restricted = True
         watches = dict.fromkeys(watch for target in places for watch in target.watches)

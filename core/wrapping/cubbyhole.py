@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -17,8 +16,6 @@ from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.cubbyhole import CubbyholeEngine, cubbyhole_of
 from holdfast.core.wrapping import store
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 _NAME = "response"
 _UNWRAP = Effect("wrapping.unwrap", "update /sys/wrapping/unwrap", (Via(f"read {_NAME}", in_handler=True),))
@@ -48,7 +45,7 @@ class UnwrappingCubbyhole(CubbyholeEngine):
         return with_effects((response, secret), (_UNWRAP,))
 
 
-async def _on_secret(
+async def _on_secret[T](
     handler: Callable[[HandlerContext, StorageView], Awaitable[T]], ctx: HandlerContext, tree: StorageView
 ) -> T:
     """Run a handler of the cubbyhole on the caller's secret `response`."""

@@ -103,7 +103,7 @@ async def find(txn: Transaction, token: AuthenticatedToken) -> Wrapped | None:
     return decode_record(await _view(txn, token.scope).get(token.hash), Wrapped, "a wrapped response's record")
 
 
-async def scan_pending(txn: Transaction, scope: Scope) -> AsyncGenerator[tuple[str, Wrapped], None]:
+async def scan_pending(txn: Transaction, scope: Scope) -> AsyncGenerator[tuple[str, Wrapped]]:
     """Yield the token hash and the record of each request in a namespace that awaits approval, expired or not."""
     view = _view(txn, scope)
     async for token_hash in scan(view, ""):

@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -88,7 +88,6 @@ _LATER_ATTACHMENTS = (
 )
 """The same for what only others attach. These calls, and their permissions, are needed only after a conflict."""
 
-T = TypeVar("T")
 
 _client_lock = threading.Lock()
 
@@ -213,7 +212,7 @@ class AwsClient:
         """Return the unique ID of an IAM user, or "" if it cannot be read. Rotations do not need that permission."""
         try:
             return str(_call(_client("iam", root, until), "get_user", UserName=name)["User"]["UserId"])
-        except (NothingDone, Unavailable):
+        except NothingDone, Unavailable:
             return ""
 
     def has_active_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> bool:
@@ -445,7 +444,7 @@ def _send(client: Any, operation: str, **arguments: Any) -> Any:
         details = error.response.get("Error", {})
         reason = redact_reason(str(details.get("Message") or ""), (arguments.get(name, "") for name in _PRIVATE))
         raise _translate_error(str(details.get("Code", "")), status, reason) from None
-    except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
+    except exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError:
         raise NothingDone(
             FailedPrecondition("no AWS credentials are configured: write access_key and secret_key to config/root")
         ) from None
@@ -494,7 +493,7 @@ def _delete_if_exists(iam: _Service, removal: str, **arguments: Any) -> bool:
     return True
 
 
-def _retry_until_propagated(step: Callable[[], T]) -> T:
+def _retry_until_propagated[T](step: Callable[[], T]) -> T:
     """Run a step on a new user, and retry for a few seconds while IAM does not find an entity."""
     for _ in range(_ATTEMPTS - 1):
         try:

@@ -83,7 +83,7 @@ def key_config(credential_type: str, sent: Mapping[str, Any]) -> dict[str, Any]:
         certificate = x509.load_pem_x509_certificate(sent["ca_cert"].encode())
         key = load_pem_private_key(sent["ca_private_key"].encode(), None, unsafe_skip_rsa_key_validation=True)
         is_pair = certificate.public_key() == key.public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         is_pair = False
     if not is_pair:
         raise _invalid("ca_cert and ca_private_key must be a certificate and its unencrypted key, in PEM")

@@ -169,7 +169,7 @@ def _drop(client: Client, config: Config, name: str, database: str, until: Deadl
     owner = hashlib.sha256(f"{name}@{database}".encode()).digest()  # identifies sessions after their user is gone
     try:
         _run(client, ADMIN, {"killAllSessionsByPattern": [{"uid": owner}]}, until)
-    except (NothingDone, FailedPrecondition):
+    except NothingDone, FailedPrecondition:
         report_open_sessions("killAnySession")  # not a failure: the sessions cannot start another command
     return existed
 

@@ -9,13 +9,11 @@ import base64
 import contextlib
 import re
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from holdfast.proto.errors import InvalidArgument
-
-T = TypeVar("T")
 
 ADMIN = "admin"
 
@@ -85,11 +83,11 @@ def check_database(name: str, field: str) -> str:
     return name
 
 
-def _decode(text: str, kind: type[T], field: str, example: str) -> T:
+def _decode[T](text: str, kind: type[T], field: str, example: str) -> T:
     try:
         document = msgspec.json.decode(text)
         return msgspec.convert({} if document is None else _normalize(document), kind)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         raise InvalidArgument(f"{field} must be one JSON object, such as {example}", field=field) from None
 
 

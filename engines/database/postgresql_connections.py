@@ -11,7 +11,7 @@ import re
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
@@ -39,8 +39,6 @@ from holdfast.proto.errors import (
     Unavailable,
     Unreachable,
 )
-
-T = TypeVar("T")
 
 _PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
 """Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
@@ -378,7 +376,7 @@ def _check_host_access(parameters: dict[str, Any]) -> None:
         raise InvalidArgument(f"connection_url {problem}", field="connection_url")
 
 
-def _call_for_file(option: str, name: str, function: Callable[[], T]) -> T:
+def _call_for_file[T](option: str, name: str, function: Callable[[], T]) -> T:
     """Call a function in a file's own thread. Raises Unavailable if it hangs."""
     try:
         return call_for_path(("database file", name), function, _FILE_TIMEOUT_S)

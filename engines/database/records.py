@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -135,9 +135,6 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
         return "<StaticRole>"
 
 
-Stored = TypeVar("Stored", Config, Role, StaticRole)
-
-
 @dataclass(frozen=True, kw_only=True)
 class Statements(Texts):
     """A parameter that takes an SQL string or a list of SQL strings. Commas are not treated as separators."""
@@ -185,7 +182,9 @@ def for_role(config: Config, role: Role | StaticRole) -> Config:
     return msgspec.structs.replace(config, password_policy=role.password_policy or config.password_policy)
 
 
-async def find(view: StorageView, folder: str, name: str, kind: type[Stored]) -> Stored | None:
+async def find[Stored: (Config, Role, StaticRole)](
+    view: StorageView, folder: str, name: str, kind: type[Stored]
+) -> Stored | None:
     """Return the record with this name, or None."""
     return await records.find(view, f"{folder}/{name}", kind)
 

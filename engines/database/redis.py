@@ -168,7 +168,7 @@ def _tls_context(server: _Server, config: Config) -> ssl.SSLContext | None:
         return None
     try:
         context = client_context(cadata=server.ca_cert)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise InvalidArgument("ca_cert contains no PEM-encoded certificate", field="ca_cert") from None
     if server.insecure_tls:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -271,7 +271,7 @@ def _find_doubts(config: Config, server: Node, missing: Mapping[str, Revocation]
             with _connect(config, until, address) as connection:
                 node = _describe(connection)
                 found = [name for name in missing if _exists(connection, name, until)]
-        except (NothingDone, Unavailable):
+        except NothingDone, Unavailable:
             doubt = f"may be on {join_address(*address)}, which cannot be asked with the connection's settings"
             return dict.fromkeys(missing, doubt) | doubts
         doubts |= dict.fromkeys(found, f"exists on {join_address(*address)}")

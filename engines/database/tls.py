@@ -16,7 +16,7 @@ def check_tls(tls: Tls) -> None:
         return
     try:
         context = client_context(cadata=tls.ca or None)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         raise InvalidArgument("tls_ca contains no PEM-encoded certificate", field="tls_ca") from None
     load_client_certificate(context, tls)
 
@@ -28,7 +28,7 @@ def load_client_certificate(context: ssl.SSLContext, tls: Tls) -> None:
     try:
         with memory_file(tls.certificate.encode()) as certificate, memory_file(tls.private_key.encode()) as key:
             context.load_cert_chain(certificate, key, password="")
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise InvalidArgument(
             "the client certificate cannot be loaded: send a PEM certificate and its unencrypted key, together in"
             " tls_certificate_key or as tls_certificate and private_key",

@@ -57,7 +57,7 @@ def _is_storable(name: str, value: Any) -> bool:
     try:
         msgspec.msgpack.encode({name: value})
         text = msgspec.json.encode(value).decode()
-    except (TypeError, ValueError, OverflowError, RecursionError):
+    except TypeError, ValueError, OverflowError, RecursionError:
         return False
     if not value or isinstance(value, bool):
         return True

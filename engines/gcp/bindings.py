@@ -95,7 +95,7 @@ class BindingsText(Text):
             read(text)
         except HclError as error:
             raise InvalidArgument(f"{name}: {error.located(text).message}", field=name) from None
-        except (InvalidArgument, TypeError):
+        except InvalidArgument, TypeError:
             raise InvalidArgument(f"{name} cannot be parsed", field=name) from None
         return _DISK_SNAPSHOT.sub(r"\1/global/snapshots/", text)
 

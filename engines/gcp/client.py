@@ -12,7 +12,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Container, Mapping
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode
 
 import msgspec
@@ -45,8 +45,6 @@ _NAME = "Google Cloud"
 _CONFLICT_ATTEMPTS = 5
 _ATTEMPTS, _PAUSE_S = 11, 1.0
 """How often a request about a new account or key is sent, and the delay in seconds between the attempts."""
-
-T = TypeVar("T")
 
 
 class UnknownAccount(FailedPrecondition):
@@ -194,7 +192,7 @@ class GoogleClient:
         key = self._post_key(api_context, f"{_account_path(email)}/keys", body, until)
         try:
             credentials = msgspec.json.decode(b64decode(key["privateKeyData"]), type=Credentials)
-        except (KeyError, TypeError, ValueError, msgspec.DecodeError):
+        except KeyError, TypeError, ValueError, msgspec.DecodeError:
             credentials = None
         if credentials is None or not is_rsa_key(credentials.private_key):
             raise Rejected("Google Cloud returned no usable key: check endpoint in config")
@@ -262,7 +260,7 @@ def _has_lost_member(request: Callable[..., JsonResponse], endpoint: PolicyEndpo
     """
     try:
         current = endpoint.decode(request(*endpoint.read).data)
-    except (NothingDone, HoldfastError):
+    except NothingDone, HoldfastError:
         return False
     return bool(_members(policy) - _members(current))
 
@@ -317,7 +315,7 @@ def _policy_error(body: Any, member: str) -> FailedPrecondition:
     )
 
 
-def _retry_until_propagated(until: Deadline, send: Callable[[], T], statuses: Container[int] = ()) -> T:
+def _retry_until_propagated[T](until: Deadline, send: Callable[[], T], statuses: Container[int] = ()) -> T:
     """Call `send`, and retry while the deadline allows if it fails with UnknownAccount or one of the statuses."""
     for _ in range(_ATTEMPTS - 1):
         try:

@@ -82,7 +82,7 @@ def is_rsa_key(pem: str) -> bool:
     """Return whether untrusted PEM is a valid RSA private key. Takes tens of milliseconds."""
     try:
         return isinstance(private_keys.read(pem.encode()), RSAPrivateKey)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return False
 
 
@@ -105,7 +105,7 @@ def certificate_fingerprint(pem: bytes) -> str:
     """Return the fingerprint of a PEM certificate's key, or "" if it cannot be parsed and so was not uploaded here."""
     try:
         public = x509.load_pem_x509_certificate(pem).public_key()
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return ""
     return fingerprint(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode())
 
@@ -171,7 +171,9 @@ def grant(credentials: Credentials, scopes: tuple[str, ...], now: datetime) -> d
     key_id = {"kid": credentials.private_key_id} if credentials.private_key_id else None
     return {
         "grant_type": _GRANT,
-        "assertion": jwt.encode(claims, _load_private_key(credentials.private_key), "RS256", headers=key_id),
+        "assertion": jwt.encode(
+            claims, jwt.Key.load(_load_private_key(credentials.private_key), "RS256"), headers=key_id
+        ),
     }
 
 

@@ -101,7 +101,7 @@ def _find_version(read: BatchedRead, secret: Secret | None, now: datetime) -> in
         try:
             if select_version(dict(read.data), secret) != number:
                 return 0  # another version is authorized separately
-        except (NotFound, FailedPrecondition):
+        except NotFound, FailedPrecondition:
             return 0
     version = secret.versions.get(number)
     if version is None or version.key or version.attributes.disabled or not version.readable(now):

@@ -106,7 +106,7 @@ async def find_mount(ctx: HandlerContext, delegate: Delegate, path: str) -> KvMo
     with delegate.attempt() as discard:
         try:
             await (await delegate.authorize(Operation.READ, f"sys/internal/ui/mounts/{mount_path[:-1]}")).run()
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             return None
         finally:
             discard()
@@ -199,7 +199,7 @@ def attribute_parameters(attributes: Attributes) -> dict[str, Any]:
 
 def walk_as_caller(
     ctx: HandlerContext, delegate: Delegate, mount: KvMount, view: StorageView, folder: str, after: str
-) -> AsyncGenerator[str, None]:
+) -> AsyncGenerator[str]:
     """Walk a folder of `view` like `walk_folder`, entering the subfolders that the caller may list in `mount`."""
 
     async def may_list(subfolder: str) -> bool:
@@ -248,7 +248,7 @@ class Page:
 
     async def fill(
         self,
-        positions: AsyncGenerator[Cursor, None],
+        positions: AsyncGenerator[Cursor],
         process: Callable[[Cursor], Awaitable[Result | None]],
         describe_failure: Callable[[Cursor, HoldfastError], Result],
     ) -> None:

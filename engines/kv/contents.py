@@ -71,7 +71,7 @@ def _parse_or_wrap(text: bytes) -> dict[str, Any]:
 def _decode_base64_or_keep(value: str) -> str | bytes:
     try:
         return base64.b64decode(value, validate=True)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         return value
 
 

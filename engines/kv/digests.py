@@ -60,7 +60,7 @@ async def _describe(ctx: HandlerContext, view: StorageView, secret: Secret) -> d
             continue
         try:
             digest = await _digest(await read_version(ctx, view, secret, number))
-        except (FailedPrecondition, BadRecord):
+        except FailedPrecondition, BadRecord:
             digest = "unreadable"
         properties[f"version {number}"] = [int(version.deletion.timestamp()) if version.deletion else 0, digest]
     return properties

@@ -59,7 +59,7 @@ class Timestamp(Text):
             if moment.tzinfo is None:
                 raise ValueError
             return moment.astimezone(UTC)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise InvalidArgument(f'{name} must be a time such as "2026-03-22T02:24:06Z"', field=name) from None
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
@@ -88,7 +90,7 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     secret = await load_for_update(ctx, view)
     if secret is None:
         raise not_found()
-    changes = settings(ctx.data) | {"custom_metadata": merge_custom_metadata(ctx.data, secret)}
+    changes: dict[str, Any] = settings(ctx.data) | {"custom_metadata": merge_custom_metadata(ctx.data, secret)}
     await authorize_metadata_changes(ctx, secret, _PATCH_ADVICE)
     warnings: tuple[str, ...] = ()
     if any(change is not None for change in changes.values()):

@@ -126,7 +126,7 @@ def decode_secret(record: bytes | None) -> Secret | None:
         return _first_version(decode_unversioned(record))
     try:
         return Secret.decode(record)
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         # Not chained: the cause may quote the record.
         raise undecodable("a secret's metadata", record) from None
 
@@ -218,7 +218,7 @@ def decode_settings(record: bytes | None) -> MountSettings:
         return MountSettings()
     try:
         return MountSettings.decode(record)
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise undecodable("a mount's configuration", record) from None
 
 

@@ -61,7 +61,7 @@ def stored_statements(text: bytes) -> Sequence[Mapping[str, Any]]:
     """Parse the statements of a stored policy. Raises BadRecord."""
     try:
         return parse_statements(text.decode())
-    except (InvalidArgument, UnicodeDecodeError):
+    except InvalidArgument, UnicodeDecodeError:
         raise undecodable("a secret's resource policy", text) from None
 
 
@@ -107,7 +107,7 @@ def parse_statements(text: str) -> Sequence[Mapping[str, Any]]:
     """Parse a policy's statements. Raise InvalidArgument, without quoting the policy, if it cannot be enforced."""
     try:
         document = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise _malformed("must be valid JSON") from None
     if not isinstance(document, dict) or document.get("Version", _VERSIONS[1]) not in _VERSIONS:
         raise _malformed(f"must be an object with a Version of {' or '.join(_VERSIONS)}")

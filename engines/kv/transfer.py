@@ -159,7 +159,7 @@ class _Transfer:
         self._check_outside(source, destination)
         await authorize(self._delegate, Operation.LIST, self._source, "metadata", source)
 
-        async def positions() -> AsyncGenerator[Cursor, None]:
+        async def positions() -> AsyncGenerator[Cursor]:
             mount = self._source
             async for name in walk_as_caller(self._ctx, self._delegate, mount, mount.view, source, start.name):
                 yield Cursor(0, name)

@@ -58,7 +58,7 @@ def decode_unversioned(record: bytes) -> UnversionedSecret:
     """Parse an unversioned secret. Raise BadRecord if it is malformed or has an unsupported format."""
     try:
         plain = msgspec.msgpack.decode(record, type=UnversionedSecret)
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise undecodable("an unversioned secret", record) from None
     if plain.format != _FORMAT:
         raise NewerRecord("an unversioned secret has an unsupported format: upgrade this node", record)

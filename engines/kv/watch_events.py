@@ -71,7 +71,7 @@ class WatchedSecrets:
             return SecretChange(path, ChangeKind.WRITTEN, 1)
         try:
             secret = Secret.decode(record)
-        except (msgspec.MsgspecError, ValueError):
+        except msgspec.MsgspecError, ValueError:
             raise undecodable("a secret's metadata", record) from None
         current = secret.version(0)
         is_restricted = secret.guarded or (current is not None and bool(current.key))

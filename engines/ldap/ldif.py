@@ -75,7 +75,7 @@ def decode_if_base64(text: str) -> str:
         return text
     try:
         return base64.b64decode("".join(text.split()), validate=True).decode()
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return text
 
 
@@ -97,7 +97,7 @@ def render(entries: Sequence[Entry], facts: usernames.TemplateData, field: str) 
         text = usernames.filled(of.template, facts)
         try:
             return base64.b64decode(text, validate=True) if of.encoded else text.encode()
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             _reject(field, "has a base64 value that is not valid base64")
 
     return tuple(

@@ -149,7 +149,7 @@ async def certificate_pem(ctx: HandlerContext, view: StorageView) -> Response:
 async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
     """List the serial numbers of the stored certificates."""
 
-    async def serials(after: str) -> AsyncGenerator[str, None]:
+    async def serials(after: str) -> AsyncGenerator[str]:
         async for name in (scan_sorted if ctx.sorted_lists else scan)(view, "certs", after.replace(":", "-")):
             yield name.replace("-", ":")
 

@@ -83,7 +83,7 @@ def read_pem(text: str, field: str) -> bytes:
         key = private_keys.read(text.encode())
     except TypeError:
         raise InvalidArgument(f"{field} contains an encrypted key: decrypt it first", field=field) from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         # Do not chain the exception: its message may contain key material.
         raise InvalidArgument(f"{field} contains a private key that cannot be parsed", field=field) from None
     if not isinstance(key, PrivateKey):

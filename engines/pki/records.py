@@ -17,7 +17,7 @@ tidy                   the latest tidy operation (`TidyOperation`)
 
 from __future__ import annotations
 
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
@@ -40,8 +40,6 @@ ALWAYS_ERR = "always_enforce_err"
 
 ISSUERS_MAX = 1000
 """The maximum number of issuers, and of keys, in a mount."""
-
-T = TypeVar("T", bound="Record")
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -276,9 +274,10 @@ class Certificate(Record, frozen=True, kw_only=True):
     """Why it was revoked: a key of `ledger.REASONS`."""
 
 
-async def find_cached(view: StorageView, path: str, kind: type[T]) -> T | None:
+async def find_cached[T: "Record"](view: StorageView, path: str, kind: type[T]) -> T | None:
     """Load a record through the cache. Use this for small, frequently read records that contain no secret."""
-    return await view.parsed(path, _PARSERS[kind])
+    record: T | None = await view.parsed(path, _PARSERS[kind])
+    return record
 
 
 CACHED_BYTES_MAX = 64 * 1024

@@ -218,7 +218,7 @@ def role_from_request(data: Mapping[str, Any], current: Role | None, level: Feat
     level: the cluster's feature level. Subject settings that differ from the behavior before release 0.3 require that
         release's level.
     """
-    values = {name: data[name] for name in ROLE_FIELDS} | {
+    values: dict[str, Any] = {name: data[name] for name in ROLE_FIELDS} | {
         "key_type": data["key_type"] or keys.DEFAULT_KEY_TYPE,
         "issuer_ref": data["issuer_ref"] or "default",
     }

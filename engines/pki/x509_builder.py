@@ -11,7 +11,7 @@ import re
 import warnings
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from cryptography import x509
@@ -34,9 +34,6 @@ from holdfast.proto.errors import InvalidArgument
 
 Digest = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
 EncodedExtension = tuple[str, bool, bytes]
-Builder = TypeVar(
-    "Builder", x509.CertificateBuilder, x509.CertificateRevocationListBuilder, x509.RevokedCertificateBuilder
-)
 
 # Vault issues certificates whose subject exceeds RFC 5280's lengths. The library warns whenever it handles such a name.
 warnings.filterwarnings("ignore", "Attribute's length must be", UserWarning)
@@ -316,12 +313,14 @@ def sign_crl(template: CrlTemplate, issuer: bytes, algorithm: str, key: keys.Pri
         if template.base_number >= 0:
             builder = builder.add_extension(x509.DeltaCRLIndicator(template.base_number), critical=True)
         crl = builder.sign(key, signature_hash, rsa_padding=rsa_padding)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidArgument("the CRL cannot be encoded: a serial number, an OID or a time is not valid") from None
     return encode_with_names(crl, key, issuer=signer.nonstandard_subject)
 
 
-def _add_extensions(builder: Builder, extensions: Iterable[EncodedExtension]) -> Builder:
+def _add_extensions[
+    Builder: (x509.CertificateBuilder, x509.CertificateRevocationListBuilder, x509.RevokedCertificateBuilder)
+](builder: Builder, extensions: Iterable[EncodedExtension]) -> Builder:
     for oid, critical, value in extensions:
         builder = builder.add_extension(x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), critical)
     return builder

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -103,9 +103,6 @@ _ROLE: Mapping[str, Field] = {
     **passwords.OTP_ROLE_FIELDS,
     "key_bits": Integer("Accepted because hvac always sends it, and ignored. See allowed_user_key_lengths."),
 }
-
-
-T = TypeVar("T", Role, PasswordRole)
 
 
 class _Roles(Folder[Role | PasswordRole]):
@@ -385,7 +382,7 @@ def _risks(role: Role | PasswordRole) -> list[insecure.Risk]:
     return risks(role) if isinstance(role, Role) else unmatchable(passwords.check_otp_patterns, role)
 
 
-async def _role(ctx: HandlerContext, view: StorageView, kind: type[T]) -> T:
+async def _role[T: (Role, PasswordRole)](ctx: HandlerContext, view: StorageView, kind: type[T]) -> T:
     """Return the role in the request's path. Raise InvalidArgument if it is missing or has another key type."""
     role = await _ROLES.load(ctx, view)
     if not isinstance(role, kind):

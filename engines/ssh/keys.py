@@ -111,7 +111,7 @@ def read_private(pem: str) -> bytes:
     """Convert an unencrypted PEM private key to PKCS #8 DER. Raise InvalidArgument if it is invalid."""
     try:
         return _der(private_keys.read(pem.strip().encode(errors="replace") + b"\n"))
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         # Do not chain the exception: its message may contain key material.
         raise InvalidArgument(
             "private_key must be an RSA, ECDSA or Ed25519 key in PEM without a password", field="private_key"
@@ -144,7 +144,7 @@ def read_public(text: str) -> SshPublicKey:
         if len(words) == 1:
             words = _line(base64.b64decode(words[0], validate=True)).split()
         key = serialization.load_ssh_public_key(" ".join(words).encode())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, RawPublicKey) or (words[0].startswith("sk-") and words[0] not in _FIDO_TYPES):
         raise InvalidArgument(

@@ -8,7 +8,7 @@ retired        the recently used codes of replaced and deleted keys, which may b
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -57,8 +57,6 @@ _CREATE = {
 }
 _CHECK = {"code": Text("The code to validate.", bytes_max=32, required=True, secret=True)}
 
-
-T = TypeVar("T")
 
 _RETIRED = "retired"
 
@@ -224,7 +222,7 @@ async def _load_used_periods(ctx: HandlerContext, view: StorageView) -> list[int
     return _decode(await view.get(f"used/{ctx.fields['name']}"), list[int])
 
 
-def _decode(record: bytes | None, type_: type[list[T]]) -> list[T]:
+def _decode[T](record: bytes | None, type_: type[list[T]]) -> list[T]:
     if record is None:
         return []
     try:

@@ -330,7 +330,7 @@ def _parse_timestamp(text: str, field: str) -> int:
         if timestamp.tzinfo is None:
             raise ValueError
         return int(timestamp.timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidArgument(f"{field} must be a time such as 2027-01-31T00:00:00Z", field=field) from None
 
 

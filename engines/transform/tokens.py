@@ -87,7 +87,7 @@ class TokenStore:
         key, mark = self._derived("seal", token), self._mark("token", token)
         try:
             return AESGCM(key).decrypt(record.value[:12], record.value[12:], mark.encode()).decode()
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise BadRecord("a token's value cannot be decrypted", record.value) from None
 
     async def of_value(self, value: str) -> tuple[Sequence[int], bool]:

@@ -113,7 +113,7 @@ def _build_csr(kind: KeyType, template: str, key: Any) -> bytes:
         try:
             csr = x509.load_pem_x509_csr(template.encode(errors="replace"))
             names, extensions = csr.subject, list(csr.extensions)
-        except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        except ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
             raise InvalidArgument("csr must be a certificate signing request in PEM", field="csr") from None
         for extension in extensions:
             builder = builder.add_extension(extension.value, critical=extension.critical)

@@ -121,7 +121,7 @@ class _AeadCipher:
         aead, _ = self._for(context)
         try:
             return aead.decrypt(ciphertext[:NONCE_BYTES], ciphertext[NONCE_BYTES:], associated or None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise _decryption_failed() from None
 
     def _for(self, context: bytes) -> tuple[AESGCM | ChaCha20Poly1305, bytes]:
@@ -190,7 +190,7 @@ def _decrypt_asymmetric(kind: KeyType, secret: bytes, ciphertext: bytes, associa
                 details=UNSUITABLE_KEY,
             )
         plaintext: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
-    except (ValueError, InvalidTag):
+    except ValueError, InvalidTag:
         if kind.family is Family.RSA:
             raise InvalidArgument(
                 "cipher: message authentication failed: the RSA ciphertext cannot be decrypted, because it was"

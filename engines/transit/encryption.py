@@ -209,7 +209,7 @@ class _CipherCache:
         _reject_nonce(item)
         try:
             ciphertext = base64.b64decode(text, validate=True)
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             raise InvalidArgument("ciphertext must be base64 after its version prefix", field="ciphertext") from None
         return await (await self._version(version)).decrypt(
             ciphertext, context=self._context(item), associated=item.get("associated_data", b""), padded=padded

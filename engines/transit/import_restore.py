@@ -227,7 +227,7 @@ def _unwrap_key(wrapping: bytes, wrapped: bytes, hashed: Any) -> bytes | None:
     try:
         aes_key = key.decrypt(wrapped[:length], padding.OAEP(padding.MGF1(hashed()), hashed(), label=None))
         return keywrap.aes_key_unwrap_with_padding(aes_key, wrapped[length:]) if len(aes_key) == AES_BYTES else None
-    except (ValueError, keywrap.InvalidUnwrap):
+    except ValueError, keywrap.InvalidUnwrap:
         return None
 
 

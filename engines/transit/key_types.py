@@ -256,7 +256,7 @@ def read_private(kind: KeyType, value: bytes) -> bytes:
         return value
     try:
         loaded = private_keys.read(value)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         # Not chained: the cause may quote the key.
         raise _type_mismatch("it must be PKCS #8 in DER, without a password") from None
     return to_storage_format(kind, loaded)
@@ -279,7 +279,7 @@ def read_public(kind: KeyType, pem: str) -> bytes:
         )
     try:
         loaded = serialization.load_pem_public_key(pem.strip().encode())
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise InvalidArgument(
             "public_key must be a public key in PEM", field="public_key", details=UNDECODABLE
         ) from None

@@ -130,7 +130,7 @@ def decode_signature(text: str, form: SignatureOptions) -> bytes:
         if form.marshaling == JWS:
             return decode_unpadded(text)
         return base64.b64decode(text, validate=True)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise InvalidArgument(
             f"signature must be base64{'url' if form.marshaling == JWS else ''} after its version prefix:"
             " check marshaling_algorithm",

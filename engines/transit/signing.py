@@ -217,7 +217,7 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
         key.check_use(version, attributes.VERIFY, ctx.now)
         try:
             supplied = base64.b64decode(text, validate=True)
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             raise InvalidArgument("hmac must be base64 after its version prefix", field="hmac") from None
         digest = await _hmac(hsm, key, secrets, version, item["input"] or b"", algorithm)
         return {"valid": hmacs.compare_digest(digest, supplied)}

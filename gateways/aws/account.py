@@ -68,7 +68,7 @@ class Account:
             return msgspec.json.decode(self._body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
             raise validation_error(error) from None
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise aws_error("SerializationException", "the request must be a JSON object in UTF-8") from None
 
     async def send(
@@ -129,7 +129,7 @@ class Account:
         """Return whether the caller can see that a secret is replicated to this region."""
         try:
             await self.found(secret_id, self.described)
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             return False
         return True
 

@@ -110,7 +110,7 @@ async def batch_get(account: Account) -> dict[str, Any]:
     for secret_id in ids:
         try:
             values.append(await value_of(account, secret_id))
-        except (Fatal, Unavailable, Overloaded, OutcomeUnknown):
+        except Fatal, Unavailable, Overloaded, OutcomeUnknown:
             raise
         except HoldfastError as error:
             message = message_of(error, "GetSecretValue")

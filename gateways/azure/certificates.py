@@ -163,7 +163,7 @@ async def _exists(vault: Vault, path: str) -> bool:
     """Return whether a path exists and the token can read it."""
     try:
         await vault.send(Operation.READ, path)
-    except (NotFound, PermissionDenied, FailedPrecondition):
+    except NotFound, PermissionDenied, FailedPrecondition:
         return False
     return True
 

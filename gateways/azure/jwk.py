@@ -138,7 +138,7 @@ def private(key: Jwk) -> tuple[str, bytes]:
             kind = type_of(key.kty, None, key.crv)
             point = ec.EllipticCurvePublicNumbers(_read(key.x, "x"), _read(key.y, "y"), _CURVES[key.crv]())
             private_key = ec.EllipticCurvePrivateNumbers(_read(key.d, "d"), point).private_key()
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         # Not chained: the cause may quote the key.
         raise InvalidArgument("the key's parameters are inconsistent", field="key") from None
     return kind, private_key.private_bytes(

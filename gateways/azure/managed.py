@@ -29,7 +29,7 @@ async def call_key_engine(
         of_certificate = f"{vault.places.certificates}/managed/{path.replace('versions/', 'keys/', 1)}"
         try:
             return await vault.send(operation, of_certificate, data)
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             raise error from None
 
 
@@ -68,7 +68,7 @@ async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, 
     data = {"after": vault.after() or None if in_certificates(vault) else None, "limit": room}
     try:
         response = await vault.send(Operation.LIST, f"{vault.places.certificates}/managed/certificates", data)
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         return vault.page(items, "")
     names = response["keys"]
     shown = response["key_info"].keys() - (await _hidden_secrets(vault, names) if kind == "secrets" else set())
@@ -81,7 +81,7 @@ async def _hidden_secrets(vault: Vault, names: list[str]) -> set[str]:
     data = {"details": True, "filtered": True, "deleted": False, "names": names}
     try:
         response = await vault.send(Operation.LIST, f"{vault.places.secrets}/metadata", data) if names else {}
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         return set()
     return {secret["name"] for secret in response.get("secrets", ()) if (secret["current"] or {}).get("has_value")}
 

@@ -32,7 +32,7 @@ async def exchange_jwt(handle: Handle, places: AzureConfig, call: Call) -> Call:
     data = {"jwt": call.token, "role": "config/bearer"}
     try:
         response = await handle(request_of(anonymous, Operation.UPDATE, f"{mount}/login", data, needs=BEARER_LOGINS))
-    except (Unauthenticated, NotFound):
+    except Unauthenticated, NotFound:
         raise Unauthenticated(
             f"the JWT is expired, is not signed by a trusted issuer, or matches no role in {mount}/config/bearer:"
             f" an operator can see the reason at {mount}/explain/ROLE"

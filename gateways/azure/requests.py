@@ -58,7 +58,7 @@ class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
             return msgspec.json.decode(self.body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
             raise InvalidArgument(f"invalid request body: {describe_validation_error(error)}", field="body") from None
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise InvalidArgument("the request's body must be a JSON object in UTF-8", field="body") from None
 
     def includes_pending(self) -> bool:
@@ -135,7 +135,7 @@ def to_bytes(text: str, field: str) -> bytes:
     """Decode base64url."""
     try:
         return decode_unpadded(text.rstrip("="))
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise InvalidArgument(f"{field} must be base64url", field=field) from None
 
 

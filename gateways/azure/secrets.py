@@ -150,7 +150,7 @@ async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
             raise
         try:
             return await as_secret(vault, name, version)
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             raise error from None
     # An AWS client may have stored bytes. Azure has only strings, so they are returned as base64.
     value = response["text"] if "text" in response else response["binary"]
@@ -164,7 +164,7 @@ async def _versions(vault: Vault, name: str) -> AzureResponse:
     except (NotFound, PermissionDenied) as error:
         try:
             return await versions_of_certificate(vault, "secrets", name)
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             raise error from None
     if metadata["deleted_time"]:
         raise _not_found()

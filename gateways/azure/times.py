@@ -18,5 +18,5 @@ def from_unix(seconds: int | None) -> str | None:
         return None
     try:
         return datetime.fromtimestamp(seconds, UTC).isoformat()
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise InvalidArgument("nbf and exp must be Unix times in seconds", field="attributes") from None

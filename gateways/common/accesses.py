@@ -44,7 +44,7 @@ class AccessTracker:
             try:
                 timeout_s = min(request.timeout_s, WRITE_S)
                 return await self._handle(msgspec.structs.replace(request, timeout_s=timeout_s))
-            except (Unavailable, Overloaded, OutcomeUnknown, Conflict):
+            except Unavailable, Overloaded, OutcomeUnknown, Conflict:
                 self._rests_until_s = self._clock() + REST_S
         data = {name: value for name, value in request.data.items() if name != ACCESSED}
         return await self._handle(msgspec.structs.replace(request, data=data))

@@ -295,7 +295,7 @@ def _limit_of(name: str, capacity: int, tally: Tally) -> Limit:
     return Limit(name, capacity, lambda: tally.total, spans_processes=True)
 
 
-async def with_stall_timeout(part: Awaitable[R], *, stall_s: float = STALL_S) -> R:
+async def with_stall_timeout[R](part: Awaitable[R], *, stall_s: float = STALL_S) -> R:
     """Await the transfer of one chunk. Raises Unavailable if the client stalls.
 
     A stalled client must not hold resources for hours: a node creates only one snapshot at a time, and retains a copy

@@ -93,7 +93,7 @@ def decode_page_token(token: str) -> str:
         if not raw.startswith(_PAGE_TOKEN_FORMAT) or len(raw) < 2:
             raise ValueError
         name = raw[1:].decode()
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise InvalidArgument(
             "page_token must be the unchanged next_page_token of the previous page", field="page_token"
         ) from None

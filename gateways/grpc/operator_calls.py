@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from google.protobuf.json_format import ParseDict
@@ -12,8 +12,6 @@ from google.protobuf.message import Message
 from holdfast.core.request import Consistency, Operation, Request, Response
 from holdfast.gateways.common.call import Call, data_of, request_of
 from holdfast.proto.errors import InvalidArgument
-
-M = TypeVar("M", bound=Message)
 
 Handle = Callable[[Request], Awaitable[Response]]
 
@@ -44,7 +42,7 @@ async def ask(
         raise
 
 
-def to_message(kind: type[M], data: Mapping[str, Any], **names: str) -> M:
+def to_message[M: Message](kind: type[M], data: Mapping[str, Any], **names: str) -> M:
     """Build a gRPC message of type `kind` from a response's data, ignoring fields that the message lacks.
 
     names: maps a response field to its name in the message, where the two differ.

@@ -32,17 +32,17 @@ class Rpc(msgspec.Struct, frozen=True, kw_only=True):
     bytes_max: int = RECEIVED_BYTES_MAX
 
 
-def rpc(handler: F) -> F:
+def rpc[F: Callable[..., Any]](handler: F) -> F:
     """Mark a unary method of a service."""
     return _marked(handler)
 
 
-def probe(handler: F) -> F:
+def probe[F: Callable[..., Any]](handler: F) -> F:
     """Mark a method that must reach an overloaded node: a status query, or unsealing."""
     return _marked(handler, counted=False)
 
 
-def wrapping_rpc(handler: F) -> F:
+def wrapping_rpc[F: Callable[..., Any]](handler: F) -> F:
     """Mark a method that supports response wrapping. Other methods reject a request for wrapping."""
     return _marked(handler, wraps=True)
 
@@ -56,7 +56,7 @@ def streaming_rpc(*, lasts_s: float, counted: bool = True) -> Callable[[F], F]:
     return lambda handler: _marked(handler, stream_s=lasts_s, counted=counted)
 
 
-def _marked(handler: F, **options: Any) -> F:
+def _marked[F: Callable[..., Any]](handler: F, **options: Any) -> F:
     setattr(handler, _MARK, Entry(name=handler.__qualname__.replace(".", "/"), **options))
     return handler
 

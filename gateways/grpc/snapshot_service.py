@@ -27,7 +27,7 @@ class SnapshotService:
     @streaming_rpc(lasts_s=STREAM_S_MAX)
     async def SaveSnapshot(
         self, message: pb.SaveSnapshotRequest, call: Call
-    ) -> AsyncGenerator[pb.SaveSnapshotResponse, None]:
+    ) -> AsyncGenerator[pb.SaveSnapshotResponse]:
         offset = 0
         digest = hashlib.sha256()
         metadata: SnapshotMetadata | None = None

@@ -77,7 +77,7 @@ class Decoder:
                 fields.append(field)
                 total += size
                 all_valid &= valid
-        except (IndexError, HPACKDecodingError):
+        except IndexError, HPACKDecodingError:
             raise CompressionError from None
         return fields, total, all_valid
 

@@ -126,7 +126,7 @@ def _has_elliptic_curve_key(context: SSL.Context) -> bool:
     try:
         certificate = SSL.Connection(context).get_certificate(as_cryptography=True)
         return certificate is not None and isinstance(certificate.public_key(), _ELLIPTIC_CURVE_KEYS)
-    except (ValueError, x509.InvalidVersion, UnsupportedAlgorithm):
+    except ValueError, x509.InvalidVersion, UnsupportedAlgorithm:
         return False
 
 

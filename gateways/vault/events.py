@@ -51,7 +51,7 @@ class EventStreams:
                 while True:
                     self._queue(await watch.next_batch(), socket)
                     await socket.flush()
-            except (Cancelled, OSError):
+            except Cancelled, OSError:
                 return
             finally:
                 responder.cancel()

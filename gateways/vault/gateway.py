@@ -185,7 +185,8 @@ class VaultGateway:
         parsed = _parse(scope, headers, path, route, b"" if deferred else body)
         if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
             follow = partial(stream_log, self._handle, parsed.data, receive)
-            return await self._interceptor.serve(MONITOR_ENTRY, call_from, source, follow, send)
+            await self._interceptor.serve(MONITOR_ENTRY, call_from, source, follow, send)
+            return None
         if route.engine == "sys" and self._events is not None and route in SUBSCRIBE and wants_upgrade(scope):
             await self._subscribe(self._events, parsed, source, WebSocket(scope, receive, send))
             return None

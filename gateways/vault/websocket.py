@@ -48,7 +48,7 @@ class WebSocket:
         try:
             headers = Headers([(name.decode(), value.decode("ascii")) for name, value in fields])
             return self._protocol.process_request(Request("/", headers))[0]
-        except (InvalidHandshake, ValueError):
+        except InvalidHandshake, ValueError:
             raise InvalidArgument(
                 "the WebSocket handshake is invalid: it needs the headers Connection: Upgrade, Upgrade: websocket,"
                 " Sec-WebSocket-Key and Sec-WebSocket-Version: 13"

@@ -46,6 +46,6 @@ def _plain_token(token: str) -> str:
         return token
     try:
         claims = msgspec.json.decode(decode_unpadded(match[1], strict=False), type=_Claims)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return token
     return claims.jti if claims.type == "wrapping" else token

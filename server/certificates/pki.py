@@ -109,7 +109,7 @@ def issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> boo
     """Return whether `authority` directly signed the certificate."""
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 
@@ -135,7 +135,7 @@ def renew_node(
     try:
         old = x509.load_pem_x509_certificate(cert_file.read_bytes())
         names = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (OSError, ValueError, x509.ExtensionNotFound):
+    except OSError, ValueError, x509.ExtensionNotFound:
         raise FailedPrecondition(
             f"{cert_file} is not a node certificate; put the node's certificate there to renew it."
         ) from None
@@ -191,7 +191,7 @@ class Authority:
         try:
             certificate = x509.load_pem_x509_certificate(certificate_pem)
             key = serialization.load_pem_private_key(key_pem, password=None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             raise FailedPrecondition(f"ca.crt or ca.key {where} is not an unencrypted PEM file.") from None
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
             raise FailedPrecondition(f"ca.key {where} is not the key of ca.crt.")

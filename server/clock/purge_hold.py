@@ -110,7 +110,7 @@ class PurgeHold:
     def _load(self) -> None:
         try:
             self._saved = msgspec.json.decode(self._file.read_bytes(), type=_Saved)
-        except (FileNotFoundError, NotADirectoryError):  # releases up to 0.6.0 do not write it
+        except FileNotFoundError, NotADirectoryError:  # releases up to 0.6.0 do not write it
             self._time_s = _find_last_write_s(self._file.with_name("journal"))
             return
         except (OSError, *MALFORMED):

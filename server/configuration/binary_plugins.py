@@ -112,7 +112,7 @@ def _find_user(name: str) -> tuple[int, int]:
     else:
         try:
             uid, gid = pwd.getpwnam(name)[2:4]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise ConfigError(f"plugin_user: there is no user {name!r}; create it, or write UID:GID") from None
     if uid in (0, os.geteuid()) or gid in (0, os.getegid()):
         raise ConfigError("plugin_user: has the user or group of the node or of root; name one with its own group")
@@ -161,5 +161,5 @@ def read_manifest(data_dir: Path) -> list[Entry]:
     """Return the catalog as the node last saw it. Raises OSError and msgspec.DecodeError."""
     try:
         return msgspec.json.decode((data_dir / MANIFEST).read_bytes(), type=list[Entry])
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []

@@ -68,7 +68,7 @@ def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Fin
         status = path.stat()
     except OSError as error:
         return failed(check, f"{path} cannot be read: {error.strerror}", f"correct {section}.tls.key_file")
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return failed(check, f"{path} is not an unencrypted PEM private key", "issue the certificate again")
     form = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     if key.public_key().public_bytes(*form) != certificate.public_key().public_bytes(*form):

@@ -20,7 +20,7 @@ def check_plugins(context: Context) -> Iterator[Finding]:
     except ConfigError as error:
         yield failed("plugins.settings", str(error), "correct the node's configuration")
         return
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         detail = f"{binary_plugins.MANIFEST} in the data folder cannot be read, so no plug-in was checked"
         yield warned("plugins.files", detail, "run this command as the node's user, or restart and unseal the node")
         return

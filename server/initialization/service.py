@@ -108,7 +108,7 @@ class SelfInitialization:
         if not is_member:
             try:
                 await self.join.found_cluster()
-            except (Conflict, FailedPrecondition):
+            except Conflict, FailedPrecondition:
                 raise Obstacle("another node or request is founding the cluster") from None
         if self.consensus.leads():
             await self._create_keys(recipients, settings.threshold, founders)

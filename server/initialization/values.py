@@ -114,7 +114,7 @@ def _read(source: _AnySource, history: History) -> Any:
         value = history[source.key][part]
         for name in [selector] if isinstance(selector, str) else selector:
             value = value[name]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         raise InvalidArgument(f"the {part} of {source.key} has no field {selector}") from None
     return value
 

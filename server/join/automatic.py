@@ -318,7 +318,7 @@ async def _resolve(address: str) -> list[str]:
     try:
         async with asyncio.timeout(TIMEOUT_S):
             resolved = await NODE_NAMES.resolve_async(host, verified=True)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return [address]
     hosts = sorted(resolved.addresses)[:ADDRESSES_MAX]
     return [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in hosts]

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import yaml
@@ -48,8 +48,6 @@ from holdfast.server.join.join_token import TLS_REQUIRED, JoinToken
 from holdfast.server.settings.copies import apply_settings, format_document
 
 CONNECT_S, CALL_S = 5.0, 30.0
-
-R = TypeVar("R")
 
 
 class WrongCluster(FailedPrecondition):
@@ -255,7 +253,7 @@ def _redeem(
         return _called(address, lambda: JoinServiceStub(channel).Redeem(request, timeout=CALL_S))
 
 
-def _called(address: str, call: Callable[[], R]) -> R:
+def _called[R](address: str, call: Callable[[], R]) -> R:
     try:
         return call()
     except grpc.RpcError as failure:

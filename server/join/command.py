@@ -87,6 +87,6 @@ def _read_argument(text: str) -> str:
     if text.startswith("@"):
         try:
             return Path(text[1:]).read_text()
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             raise InvalidArgument(f"{text[1:]} cannot be read", field="join-token") from None
     return text

@@ -67,7 +67,7 @@ def public_key_of(data: Mapping[str, Any]) -> ec.EllipticCurvePublicKey:
     try:
         request = x509.load_der_x509_csr(base64.b64decode(data["certificate_request"], validate=True))
         genuine, key = request.is_signature_valid, request.public_key()
-    except (ValueError, TypeError, binascii.Error):
+    except ValueError, TypeError, binascii.Error:
         raise InvalidArgument("cannot parse the CSR", field="certificate_request") from None
     if not genuine or not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise InvalidArgument("the CSR is not signed with a P-256 key", field="certificate_request")

@@ -10,7 +10,6 @@ They are encrypted, and are never replicated to another cluster because they are
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TypeVar
 
 import msgspec
 
@@ -59,14 +58,11 @@ class StoredNode(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     format: int = FORMAT
 
 
-R = TypeVar("R", StoredCa, StoredToken, StoredNode)
-
-
 def encode(record: StoredCa | StoredToken | StoredNode) -> bytes:
     """Encode a record for storage."""
     return msgspec.msgpack.encode(record)
 
 
-def decode(stored: bytes, form: type[R]) -> R:
+def decode[R: (StoredCa, StoredToken, StoredNode)](stored: bytes, form: type[R]) -> R:
     """Decode a stored record. Raises BadRecord."""
     return decode_record(stored, form, "a record about joining nodes")

@@ -57,7 +57,7 @@ def process_age_ms() -> int:
     try:
         started_ticks = int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19])
         uptime_s = float(Path("/proc/uptime").read_text().split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0
     return round((uptime_s - started_ticks / os.sysconf("SC_CLK_TCK")) * 1000)
 

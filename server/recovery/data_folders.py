@@ -117,7 +117,7 @@ def snapshot_files(folder: Path) -> list[str]:
             with path.open("rb") as file:
                 reader = SnapshotReader(file)
                 reader.verify()
-        except (OSError, SnapshotDamaged):
+        except OSError, SnapshotDamaged:
             continue  # treat a damaged file as missing
         if reader.digest.hex() == path.name.removesuffix(SUFFIX):
             digests.append(reader.digest.hex())

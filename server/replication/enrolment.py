@@ -225,7 +225,7 @@ class Enrolment:
                 check_data,
                 response.siblings,
             )
-        except (OutcomeUnknown, Fatal):
+        except OutcomeUnknown, Fatal:
             raise
         except HoldfastError as error:  # not retryable: the primary would reject the token
             raise FailedPrecondition(
@@ -248,7 +248,7 @@ def _check_related(history: Sequence[Epoch], required_epochs: Sequence[str], sec
 def _decode_public_key(public_key: str) -> bytes:
     try:
         key = base64.b64decode("".join(public_key.split()), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         key = b""
     if len(key) != KEY_BYTES:
         raise InvalidArgument(

@@ -59,7 +59,7 @@ class Follower:
         enrol = partial(self._enrolment.follow, token, mode, address, inherits_devices=inherits_devices)
         try:
             return await self._follow(enrol, mode, confirm, usable=usable, skip_safety_copy=skip_safety_copy)
-        except (FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable):
+        except FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable:
             if following is not None:
                 await replication.transitions.reattach(following)
             raise

@@ -104,7 +104,7 @@ class Readiness:
             return ("a copy has not ended",)
         try:
             self._barrier()
-        except (Sealed, Uninitialized):
+        except Sealed, Uninitialized:
             return ("the cluster is sealed",)
         result = self.result
         if result is None:

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.common.content_digest import changed_fields, content_digest
 from holdfast.common.migration.comparison import Schema
@@ -20,8 +20,6 @@ from holdfast.server.rollback.baseline import Baseline
 from holdfast.server.rollback.report import Change, Finding, Report, Severity
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.vault import Rejected, Vault
-
-T = TypeVar("T")
 
 _CONCURRENCY = 8
 _IDENTIFIER = re.compile(r"\b(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|auth_[a-z0-9-]+_[0-9a-f]{8})\b")
@@ -295,7 +293,7 @@ def find_differences(wanted: Mapping[str, Any], current: Mapping[str, Any]) -> s
     return Schema().find_differences(wanted, {**dict.fromkeys(wanted), **current})
 
 
-async def for_each(items: Iterable[T], carry: Callable[[T], Awaitable[None]]) -> None:
+async def for_each[T](items: Iterable[T], carry: Callable[[T], Awaitable[None]]) -> None:
     """Process independent items concurrently. The first error stops all of them."""
     remaining = iter(items)
 

@@ -84,5 +84,5 @@ def _is_complete(snapshot: IO[bytes]) -> bool:
     try:
         with tarfile.open(fileobj=snapshot, mode="r|gz") as archive:
             return _LAST_MEMBER in [member.name for member in archive if member.size]
-    except (tarfile.TarError, EOFError, zlib.error):
+    except tarfile.TarError, EOFError, zlib.error:
         return False

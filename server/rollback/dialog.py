@@ -36,7 +36,7 @@ def run_dialog(attempt: Callable[[], Report], flags: dict[str, Any]) -> int:
             click.confirm(
                 "Correct the cause. Try again, without entering the keys?", default=None, abort=True, err=True
             )
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         return code
 
 

@@ -262,7 +262,7 @@ class _History:
             enabled = replace(secret, versions={number: replace(version, attributes=DEFAULT_ATTRIBUTES)})
             try:
                 data = await records.read_version(ctx, view, enabled, number)
-            except (FailedPrecondition, InvalidArgument, NotFound):
+            except FailedPrecondition, InvalidArgument, NotFound:
                 reason = "its transit key does not decrypt a version, which is destroyed in Vault"
                 self._area.add(Severity.NOT_CARRIED, _KIND, self._path, reason)
                 continue

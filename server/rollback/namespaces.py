@@ -54,7 +54,7 @@ async def _carry_namespace(parent: Area, scope: Scope, name: str) -> Area | None
         metadata = await parent.run.snapshot.record(parent.scope.shared(f"namespace/{name}"))
         entry = await parent.write(path, {"custom_metadata": metadata.get("custom_metadata") or {}})
         _record_storage(parent.run, scope, entry)
-    except (Rejected, KeyError):
+    except Rejected, KeyError:
         parent.add(Severity.NOT_CARRIED, "namespace", name, _UNSUPPORTED)
         return None
     parent.changed("create", "namespace", name)

@@ -5,9 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 WILDCARD = re.compile(r"\{\{|(?:^|(?<=/))\+(?=/|$)|\*$")
 
@@ -36,7 +33,7 @@ def includes(pattern: str, other: str) -> bool:
 
 
 @dataclass
-class _Node(Generic[T]):
+class _Node[T]:
     children: dict[str, _Node[T]] = field(default_factory=dict)
     """By the next segment, which is "+" for a template too."""
     values: list[T] = field(default_factory=list)
@@ -44,7 +41,7 @@ class _Node(Generic[T]):
     """The values whose next segment ends in "*", by the text before that."""
 
 
-class PatternIndex(Generic[T]):
+class PatternIndex[T]:
     """A tree of path segments that finds the values whose patterns overlap another, without comparing all of them."""
 
     def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
@@ -68,7 +65,7 @@ def _glob_prefix(segment: str) -> str:
     return "" if _is_any(segment) else segment[:-1]
 
 
-def _find(node: _Node[T], segments: Sequence[str]) -> Iterator[T]:
+def _find[T](node: _Node[T], segments: Sequence[str]) -> Iterator[T]:
     if not segments:
         yield from node.values
         return
@@ -83,7 +80,7 @@ def _find(node: _Node[T], segments: Sequence[str]) -> Iterator[T]:
             yield from _find(node.children[name], segments[1:])
 
 
-def _find_below(node: _Node[T], prefix: str) -> Iterator[T]:
+def _find_below[T](node: _Node[T], prefix: str) -> Iterator[T]:
     for text, values in node.globs.items():
         if text.startswith(prefix) or prefix.startswith(text):
             yield from values

@@ -209,7 +209,7 @@ async def _configure(area: Area, index: Index, issuers: dict[str, Issuer]) -> No
 async def _has_route(area: Area, path: str) -> bool:
     try:
         return bool(await area.run.vault.parameters(f"{area.vault_path}{path}"))
-    except (Rejected, KeyError):
+    except Rejected, KeyError:
         return False
 
 

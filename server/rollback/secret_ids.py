@@ -207,5 +207,5 @@ def _has_restrictions(current: Data, secret: SecretId, networks: tuple[object, o
         (not secret.uses_left or 0 < current["secret_id_num_uses"] <= secret.uses_left)
         and expiry_error <= timedelta(seconds=2)  # the import rounds times
         and is_same(current["metadata"], secret.metadata)
-        and all(map(is_same, (current["cidr_list"], current["token_bound_cidrs"]), networks))
+        and all(map(is_same, (current["cidr_list"], current["token_bound_cidrs"]), networks, strict=True))
     )

@@ -133,7 +133,7 @@ class Snapshot:
         """Return what a read of an API path returns, or None. is_new_mount: as if its mount had no records."""
         try:
             return await self._handle(scope, Operation.READ, path, {}, _NO_RECORDS if is_new_mount else "")
-        except (NotFound, FailedPrecondition, InvalidArgument):  # some plug-ins use Vault's status for "missing"
+        except NotFound, FailedPrecondition, InvalidArgument:  # some plug-ins use Vault's status for "missing"
             return None
 
     async def names(self, scope: Scope, path: str) -> list[str]:

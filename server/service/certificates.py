@@ -50,7 +50,7 @@ def _read_validity(files: FileCopies, cert_file: str, ca_file: str) -> _Validity
     try:
         leaf, *issuers = x509.load_pem_x509_certificates(files.read(cert_file))
         issuers += x509.load_pem_x509_certificates(files.read(ca_file))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return _UNLIMITED  # the port rejects such a file, with a message that names the field
     return _Validity(
         start_s=leaf.not_valid_before_utc.timestamp(),

@@ -85,7 +85,7 @@ async def initialize_cluster(
         try:
             async with asyncio.timeout(ctx.request.timeout_s / 2):  # a late response would lose the shares
                 return await wrap(new)
-        except (FailedPrecondition, InvalidArgument, TimeoutError):
+        except FailedPrecondition, InvalidArgument, TimeoutError:
             warnings.append(_PROVIDER_WARNING)
             return []
 

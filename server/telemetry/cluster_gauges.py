@@ -81,7 +81,7 @@ class AutopilotCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         try:
             state = self._state()
-        except (Unavailable, Fatal):
+        except Unavailable, Fatal:
             return
         yield GaugeMetricFamily(
             "holdfast_autopilot_healthy",

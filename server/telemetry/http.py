@@ -96,7 +96,7 @@ class MetricsServer:
                 response = await self._respond(reader)
                 writer.write(_encode(response))
                 await writer.drain()
-        except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.CancelledError):
+        except OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.CancelledError:
             pass  # the client disconnected or timed out, or the node is stopping
         except Exception:
             log.exception("unexpected exception on the metrics port")

@@ -8,7 +8,6 @@ node's other periodic work.
 from __future__ import annotations
 
 import asyncio
-import gc
 import math
 import sys
 import threading

@@ -114,7 +114,7 @@ def _read_node_id(raft: Block, data_dir: str, network: Network) -> str:
     try:
         if (stored := identity.read(Path(data_dir))) is not None:
             return stored.node_id
-    except (HoldfastError, OSError):  # the node reports this when it opens the folder
+    except HoldfastError, OSError:  # the node reports this when it opens the folder
         pass
     host, port = network.cluster
     name = f"node-{host}" if re.fullmatch(r"[0-9.]+|.*:.*", host) else host
@@ -214,7 +214,7 @@ def _is_peer_certificate(cert_file: str, ca_file: str, node_id: str) -> bool:
     try:
         chain = x509.load_pem_x509_certificates(Path(cert_file).read_bytes())
         authorities = x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
-    except (OSError, ValueError):  # the check before startup reports an unusable file
+    except OSError, ValueError:  # the check before startup reports an unusable file
         return False
     names = [name.value for name in chain[0].subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     return names == [node_id] and (len(chain) > 1 or any(issued_by(chain[0], ca) for ca in authorities))

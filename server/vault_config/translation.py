@@ -46,7 +46,7 @@ def is_vault_config(path: Path, text: str) -> bool:
         return True
     try:
         parsed = json.loads(text.removeprefix("\ufeff"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         is_lenient_json = path.suffix.lower() == ".json" and '"listener"' in text  # Vault allows trailing commas
         return is_lenient_json or (path.suffix not in (".yaml", ".yml") and _HCL_BLOCK.search(text) is not None)
     return isinstance(parsed, dict) and not parsed.keys().isdisjoint(_BLOCKS)

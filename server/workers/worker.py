@@ -94,7 +94,7 @@ async def run(descriptor: int) -> NoReturn:
     try:
         lock_memory(config.memory_lock)
         await Worker(link, assignment, runtime).serve()
-    except (ConfigError, HoldfastError, OSError):
+    except ConfigError, HoldfastError, OSError:
         log.exception("worker_cannot_serve", worker=assignment.number)
         os._exit(EXIT_ERROR)
     os._exit(0)  # without waiting for threads: everything that matters has been written

@@ -124,7 +124,7 @@ class WorkerCore:
             await self.main.synchronize()
         outcomes = await self._core.read_all(requests)
         if self._audit.is_failing:
-            return await asyncio.gather(*map(self._hand_over_unaudited, requests, outcomes))
+            return await asyncio.gather(*map(self._hand_over_unaudited, requests, outcomes, strict=True))
         return outcomes
 
     async def read_batch(

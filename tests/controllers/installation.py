@@ -118,7 +118,7 @@ class Installation:
                 connection.request(method, f"/v1/{path}", body and json.dumps(body), {"X-Vault-Token": self.token})
                 response = connection.getresponse()
                 return Response(response.status, json.loads(response.read() or "{}"))
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return Response(0, {})
 
     def call(self, method: str, path: str, body: dict | None = None, *, pod: Pod | None = None) -> dict[str, Any]:

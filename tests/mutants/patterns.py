@@ -67,7 +67,7 @@ class Match:
             self.blocks.append(code)
             return True
         if isinstance(pattern, list):
-            return len(pattern) == len(code) and all(map(self.unify, pattern, code))
+            return len(pattern) == len(code) and all(map(self.unify, pattern, code, strict=True))
         if key in _IDENTIFIER_FIELDS and isinstance(pattern, str) and pattern not in self.fixed:
             return code not in self.fixed and self.names.setdefault(pattern, code) == code
         return bool(pattern == code)

@@ -4,7 +4,6 @@ end with SIGKILL, as most do, and commands that get an environment of their own.
 import contextlib
 import os
 import select
-import signal
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path

@@ -113,7 +113,7 @@ def _parser(name: str, parse: Callable[[str], Any]) -> Function:
     def parse_value(value: Any) -> Any:
         try:
             return parse(value)
-        except (ValueError, TypeError, KeyError, RecursionError, yaml.YAMLError):
+        except ValueError, TypeError, KeyError, RecursionError, yaml.YAMLError:
             raise TemplateError(f"{name}: the value cannot be parsed") from None
 
     return parse_value
@@ -168,7 +168,7 @@ def _arithmetic(operate: Callable[[Any, Any], Any]) -> Function:
         first, second = numeric(first), numeric(second)
         try:
             return operate(first, second)
-        except (TypeError, ZeroDivisionError):
+        except TypeError, ZeroDivisionError:
             raise TemplateError("an operand is not a number, or the divisor is zero") from None
 
     return calculate

@@ -140,10 +140,10 @@ def _compare_yaml_keys(one: Any, other: Any) -> int:
 class _Loader(BoundedLoader):
     """Resolves unquoted scalars as Go does: for example, dates and times stay strings."""
 
-    def resolve(self, kind: type[yaml.Node], value: str, implicit: tuple[bool, bool]) -> Any:
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         if kind is yaml.ScalarNode and implicit[0] and value != "<<":
             return "!plain"
-        return super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        return super().resolve(kind, value, implicit)
 
 
 _Loader.add_constructor("!plain", lambda _, node: _resolve_plain(node.value))

@@ -46,7 +46,7 @@ def compile_pattern(pattern: str) -> re.Pattern[str]:
     """Compile a pattern in Go's syntax. Raises TemplateError."""
     try:
         return re.compile("".join(_translate(pattern)))
-    except (re.error, KeyError, IndexError, ValueError):
+    except re.error, KeyError, IndexError, ValueError:
         raise TemplateError("the regular expression is invalid or not supported") from None
 
 

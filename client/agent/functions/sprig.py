@@ -37,14 +37,14 @@ def _integer(value: Any) -> int:
             return int(value)
         digits = re.sub(r"\.0+$", "", value)
         return int(digits, 8 if re.match(r"[-+]?0[0-9]", digits) else 0)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0
 
 
 def _float(value: Any) -> float:
     try:
         return float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0.0
 
 

@@ -351,6 +351,6 @@ def _credential(body: Mapping[str, Any], name: str) -> str:
 def _object(body: object) -> Mapping[str, Any]:
     try:
         parsed = json.loads(body) if isinstance(body, bytes) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     return parsed if isinstance(parsed, dict) else {}

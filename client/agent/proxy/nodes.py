@@ -249,7 +249,7 @@ def _has_ended(sock: socket.socket | None) -> bool:
     sock.settimeout(0)
     try:
         sock.recv(1)
-    except (BlockingIOError, ssl.SSLWantReadError):
+    except BlockingIOError, ssl.SSLWantReadError:
         return False
     except OSError:
         pass

@@ -247,6 +247,6 @@ def _is_invalid_token(response: ProxyResponse) -> bool:
 def _object(body: bytes) -> dict[str, Any]:
     try:
         parsed = json.loads(body or b"{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     return parsed if isinstance(parsed, dict) else {}

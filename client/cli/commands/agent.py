@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -22,7 +22,6 @@ from holdfast.client.system import require_unix
 if TYPE_CHECKING:
     from holdfast.client.agent.settings import AgentSettings, LogSettings
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 _VARIABLES = {
     "addresses": ("ADDR",),
@@ -57,7 +56,7 @@ _OPTIONS = (
 )
 
 
-def _options(command: F) -> F:
+def _options[F: Callable[..., Any]](command: F) -> F:
     for option in reversed(_OPTIONS):
         command = option(command)
     return command

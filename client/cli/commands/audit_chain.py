@@ -171,7 +171,7 @@ class Chains:
             chain = entry["chain"]
             seq, prev, mac = int(chain["seq"]), str(chain["prev"]), str(chain["mac"])
             name = str(chain.get("id", ""))
-        except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
+        except ValueError, KeyError, TypeError, AttributeError, OverflowError:
             self._handle_foreign_line(where)
             return
         self.lines += 1

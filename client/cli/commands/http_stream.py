@@ -106,7 +106,7 @@ def _open_stream(
     for target in config.targets[:-1]:
         try:
             return _open_stream_at(config, target, path, stack, upgrade)
-        except (Unavailable, Overloaded):
+        except Unavailable, Overloaded:
             continue
     return _open_stream_at(config, config.targets[-1], path, stack, upgrade)
 
@@ -145,7 +145,7 @@ def _parse_rejection(response: http.client.HTTPResponse, requirement: str) -> Ho
     try:
         reason = dict(parse_qsl(response.getheader("X-Holdfast-Error", "")))["reason"]
         return from_wire(reason, "; ".join(json.loads(response.read(_ERROR_BYTES_MAX))["errors"]))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return Unavailable(
             f"the subscription got HTTP status {response.status}: check that the address is that of a node, or of a"
             f" load balancer that {requirement}"

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.dialects.mounts import mounts_dialect
 from holdfast.client.cli.input.data import named_values
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _NON_HMAC_HELP = "Key whose value is not HMAC'd in the audit log. Can be repeated."
 
@@ -96,21 +94,21 @@ _LOCKOUT = (
 )
 
 
-def mount_settings(command: F) -> F:
+def mount_settings[F: Callable[..., Any]](command: F) -> F:
     """Add the flags for a mount's tunable settings."""
     for option in reversed((*_PLUGIN_OPTIONS, *_SETTINGS)):
         command = option(command)
     return command
 
 
-def lockout_settings(command: F) -> F:
+def lockout_settings[F: Callable[..., Any]](command: F) -> F:
     """Add the flags for an auth method's user lockout."""
     for option in reversed(_LOCKOUT):
         command = option(command)
     return command
 
 
-def creation_settings(command: F) -> F:
+def creation_settings[F: Callable[..., Any]](command: F) -> F:
     """Add the flags for what is fixed when a mount is enabled."""
     for option in reversed(_CREATION):
         command = option(command)

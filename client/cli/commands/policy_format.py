@@ -338,7 +338,7 @@ def find_unknown_capabilities(text: str) -> list[str]:
     """Return the capabilities of a policy that do not exist. Other mistakes are left to `policy validate`."""
     try:
         listed = _list_capabilities(parse(text))
-    except (HclError, InvalidArgument):
+    except HclError, InvalidArgument:
         return []
     return [name for name in dict.fromkeys(listed) if name not in CAPABILITIES]
 

@@ -184,7 +184,7 @@ def _read_public_key(path: Path) -> str:
 def _local_user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         raise LocalError("the local user has no name. Give the destination as USER@HOST.") from None
 
 

@@ -115,7 +115,7 @@ def _read(text: str) -> bytes:
         serialization = _Cryptography().serialization
         try:
             loaded = serialization.load_pem_private_key(text.encode(), None)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise LocalError("the key is not an unencrypted PEM private key.", field="key") from None
         der: bytes = loaded.private_bytes(
             serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -123,5 +123,5 @@ def _read(text: str) -> bytes:
         return der
     try:
         return base64.b64decode("".join(text.split()), validate=True)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise LocalError("the key is neither base64 nor PEM.", field="key") from None

@@ -23,7 +23,7 @@ def parse_json(text: str, source: str) -> dict[str, Any]:
             " quotes, and allows no comments and no trailing commas.",
             field="data",
         ) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise LocalError(f"{source} is nested too deeply, or has too long a number.", field="data") from None
     if not isinstance(value, dict):
         raise LocalError(f"{source} must contain a JSON object.", field="data")

@@ -47,7 +47,7 @@ def parse_yaml(text: str, source: str) -> dict[str, Any]:
         raise error_at(source, text, problem.problem_mark.index if problem.problem_mark else 0, _INVALID) from None
     except LocalError:
         raise
-    except (ValueError, OverflowError, RecursionError):
+    except ValueError, OverflowError, RecursionError:
         problem_text = "is nested too deeply, or has too long a number or an invalid Unicode escape"
         raise LocalError(f"{source} {problem_text}.", field="data") from None
 

@@ -57,6 +57,6 @@ def _decode(data: Mapping[str, Any]) -> bytes:
     try:
         if data.keys() == {_KEY}:
             return base64.b64decode(data[_KEY], validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         pass
     raise FailedPrecondition(f"the secret is not a binary file, whose only key is {_KEY}. Read it without -binary.")

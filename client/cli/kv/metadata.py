@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -15,8 +15,6 @@ from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.input.paths import PathUse
 from holdfast.client.durations import parse_duration
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
@@ -54,7 +52,7 @@ _SETTINGS = (
 )
 
 
-def _settings_options(command: F) -> F:
+def _settings_options[F: Callable[..., Any]](command: F) -> F:
     """Add the flags for a secret's retention and check-and-set settings."""
     for option in reversed(_SETTINGS):
         command = option(command)

@@ -65,7 +65,7 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     try:
         with app.preparing(client) as reader:
             described = look_up_mount(app, reader, mount, guess)
-    except (NotFound, PermissionDenied, Unimplemented):
+    except NotFound, PermissionDenied, Unimplemented:
         return guess
     if described is None:
         return guess

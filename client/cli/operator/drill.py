@@ -190,7 +190,7 @@ def _shape_from_file(path: Path) -> dict[str, Any]:
             settings["seal-on-quorum-loss"] = bool(seal["seal_on_quorum_loss"])
     except OSError as problem:
         raise LocalError(f"cannot read {path}: {problem.strerror}.", field="config") from None
-    except (yaml.YAMLError, AttributeError, TypeError, UnicodeDecodeError):
+    except yaml.YAMLError, AttributeError, TypeError, UnicodeDecodeError:
         raise LocalError(
             f"{path} is not a valid node configuration; see `holdfastd --check-config`.", field="config"
         ) from None

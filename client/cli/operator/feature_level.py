@@ -87,7 +87,7 @@ def _explaining_old_leader() -> Iterator[None]:
     """Explain the error from a leader older than release 0.3.0, which lacks the feature level path."""
     try:
         yield
-    except (NotFound, Unimplemented):
+    except NotFound, Unimplemented:
         raise FailedPrecondition(
             "the leader, or the node that was contacted, runs a release without feature levels, so the cluster is at"
             " level 1: upgrade every node first"

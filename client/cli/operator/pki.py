@@ -82,5 +82,5 @@ def forget_ca(app: App) -> None:
 def _text(name: str, field: str) -> str:
     try:
         return without_mark(decoded(Path(name).read_bytes(), name))
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         raise LocalError(f"cannot read {name} as text.", field=field) from None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import click
 
@@ -11,8 +11,6 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.commands.server import run_node
 from holdfast.client.cli.output.formats import Format
 from holdfast.client.local_errors import LocalError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _OPTIONS = (
     ("--join-token", "TOKEN", "Join token, used on the new machine. Accepts @FILE, or - for standard input."),
@@ -23,7 +21,7 @@ _OPTIONS = (
 )
 
 
-def joining_options(command: F) -> F:
+def joining_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options for joining with a token."""
     for name, metavar, text in reversed(_OPTIONS):
         command = click.option(name, default="", metavar=metavar, help=text)(command)

@@ -230,7 +230,7 @@ def _find_other_changes(app: App, path: str) -> list[Mapping[str, Any]]:
     """Return the changes at exactly a path, unless the only one is a KV secret's, or the caller may not list them."""
     try:
         changes = [one for one in _load_changes(app, {"path": path}) if "id" in one and one["path"].strip("/") == path]
-    except (FailedPrecondition, PermissionDenied):
+    except FailedPrecondition, PermissionDenied:
         return []
     return changes if any(change["kind"] != "secret" for change in changes) else []
 

@@ -36,6 +36,6 @@ def parse_vault_address(text: str) -> Address:
     try:
         parts = urlsplit(text)
         port = _DEFAULT_PORTS[parts.scheme]
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise LocalError("the address must be a URL with https://, http:// or unix://.", field="addresses") from None
     return Address(f"{parts.scheme}://{parse_address(parts.netloc.rpartition('@')[2], port)}", parts.path.rstrip("/"))

@@ -362,7 +362,7 @@ def _read(response: http.client.HTTPResponse, size: int) -> bytes:
         part = response.read(size)
         if not part and response.length:
             raise http.client.IncompleteRead(part)
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         raise errors.OutcomeUnknown("the response was interrupted.") from None
     return part
 
@@ -380,7 +380,7 @@ def _parse_object(content: bytes) -> dict[str, Any] | None:
     """Return the JSON object of a body, which is empty if the body is. Return None for anything else."""
     try:
         value = json_codec.loads(content or b"{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
 

@@ -113,7 +113,7 @@ def show_status(app: App, status: Mapping[str, Any]) -> None:
     """Print a seal status, with what the node knows about the leader."""
     try:
         leader = {} if status["sealed"] else send(app, Request("read", "sys/leader"))
-    except (Sealed, Uninitialized):
+    except Sealed, Uninitialized:
         leader = {}
     known = {name: leader[name] for name in LEADER_FIELDS if leader.get(name)}
     facts = {**status, "ha_enabled": True, "active_time": "0001-01-01T00:00:00Z", **known}

@@ -50,7 +50,7 @@ def token_store(app: Target) -> TokenStore:
 def build_config(app: Target, flags: Mapping[str, Any], overrides: Mapping[str, Any]) -> ClientConfig:
     """Return the configuration. The stored token is used unless a flag, a variable or an override has one."""
     address = {"addresses": server_address(app).origin}
-    settings = _DEFAULTS | read_settings(app.variables, {**flags, **address, **overrides})
+    settings: dict[str, Any] = _DEFAULTS | read_settings(app.variables, {**flags, **address, **overrides})
     if "token" not in settings:
         settings["token"] = app.stored_token
     return ClientConfig(**settings)

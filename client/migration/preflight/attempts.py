@@ -40,7 +40,7 @@ def read_nodes(client: Client) -> list[str]:
     """Return the IDs of the nodes. Raises FailedPrecondition unless the cluster is empty, as an import requires."""
     try:
         state = client.logical.read(PATH).data or {}
-    except (NotFound, Unimplemented):
+    except NotFound, Unimplemented:
         raise FailedPrecondition("this cluster has no preflight: upgrade it to the version of this command") from None
     if state["content"]:
         raise FailedPrecondition(
@@ -81,7 +81,7 @@ def check_imported_plugins(client: Client, barrier: Barrier) -> list[Finding]:
         return []
     try:
         nodes = (client.logical.read(PATH).data or {})["nodes"]
-    except (NotFound, Unimplemented, FailedPrecondition):  # an earlier release, a drill, or past the activation
+    except NotFound, Unimplemented, FailedPrecondition:  # an earlier release, a drill, or past the activation
         return []
     return to_findings(try_targets(client, nodes, targets))
 

@@ -5,13 +5,11 @@ from __future__ import annotations
 import enum
 import json
 from datetime import UTC, datetime
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from holdfast.client.migration.replay.dry_run import UNKNOWN
 from holdfast.client.migration.replay.inventory import UNSET_VALUES, Inventory
 from holdfast.client.migration.replay.sizes import Excess, find_excess
-
-T = TypeVar("T")
 
 _TEXT_CHARS_MAX = 4000
 _ID_CHARS_MAX = 250
@@ -211,11 +209,11 @@ def _parse_time(text: str) -> datetime:
     try:
         time = datetime.fromisoformat(text)
         return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError("its time is missing or invalid") from None
 
 
-def _get(parent: dict[str, Any], name: str, expected: type[T]) -> T:
+def _get[T](parent: dict[str, Any], name: str, expected: type[T]) -> T:
     """Return a field, or its type's empty value if it is missing or null."""
     value = parent.get(name)
     if value is None:

@@ -129,7 +129,7 @@ def _parse(line: str) -> Iterator[dict[str, Any] | Problem]:
     while start is not None:
         try:
             found, end = _DECODE(line, start.start())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             yield Problem("its JSON is truncated or damaged")
             return
         yield found

@@ -44,7 +44,7 @@ class AutoUnseal:
         data_key = self._unwrap(wrapped_key, key_id)
         try:
             return AESGCM(data_key).decrypt(nonce, ciphertext, None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise DecryptionFailed("the seal's key does not decrypt this snapshot. Check the seal stanza.") from None
 
     def _unwrap(self, ciphertext: bytes, key_id: str) -> bytes:

@@ -162,7 +162,7 @@ class _JsonArray:
         while True:
             try:
                 value, self._offset = _DECODE(self._text, self._offset)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 if len(self._text) - self._offset > self._limits.record_bytes:
                     raise limit_error("an entry has too many bytes", self._limits.record_bytes) from None
                 if not self._read_more():

@@ -140,7 +140,7 @@ def _read_back(client: Client, path: str, step: Step, **not_read: object) -> str
     """Return the digests of an object's fields, or "" if it has no read. The cluster spells them as Vault does."""
     try:
         data = client.logical.read(path).data
-    except (FailedPrecondition, InvalidArgument, NotFound, Unimplemented):
+    except FailedPrecondition, InvalidArgument, NotFound, Unimplemented:
         return ""
     # A read omits credentials.
     sent = {name: value for name, value in normalize_credentials(step.data).items() if isinstance(value, str)}

@@ -136,7 +136,7 @@ def _parse_meta(data: bytes) -> int:
     try:
         meta = json.loads(data)
         version, index = int(meta["Version"]), int(meta["Index"])
-    except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
+    except ValueError, LookupError, TypeError, OverflowError, RecursionError:
         raise SnapshotError(f"the file is not a Vault snapshot: {_META} is invalid. {RETAKE}") from None
     if version != 1:
         raise SnapshotError(f"the snapshot has format version {version}; this Holdfast release reads only version 1.")

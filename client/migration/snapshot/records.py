@@ -127,7 +127,7 @@ def parse_json(data: bytes) -> Any:
     """Parse JSON, preserving the spelling of numbers."""
     try:
         return json_codec.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise MalformedRecord("the record is not valid JSON") from None
 
 
@@ -143,6 +143,6 @@ def decompress(data: bytes) -> bytes:
         if data.startswith(b"S"):
             buffer = bytearray(min(32 * len(data), EXPANDED_BYTES_MAX))  # snappy's ratio is always lower
             return bytes(buffer[: cramjam.snappy.decompress_into(data[1:], buffer)])
-    except (zlib.error, cramjam.DecompressionError):
+    except zlib.error, cramjam.DecompressionError:
         raise MalformedRecord(f"the record is corrupt or expands past {EXPANDED_BYTES_MAX:,} bytes") from None
     return data

@@ -139,7 +139,7 @@ class _Sender:
     def _send_supported(self, step: Step) -> Sequence[str]:
         try:
             return self._send(step)
-        except (errors.FailedPrecondition, errors.InvalidArgument):  # 0.6.0 does not know the parameters
+        except errors.FailedPrecondition, errors.InvalidArgument:  # 0.6.0 does not know the parameters
             has_opt_ins = step.kind.endswith((" role", "auth configuration", "mount"))
             opt_ins = _OPT_INS.intersection(step.data) if has_opt_ins else ()
             if not opt_ins:

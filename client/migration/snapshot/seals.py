@@ -76,7 +76,7 @@ class ShamirSeal:
         try:
             sealed = Message(blob).blob(1)
             return self.cipher.decrypt(sealed[:12], sealed[12:], None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise DecryptionFailed(WRONG_KEYS) from None
 
 

@@ -61,7 +61,7 @@ def _read(read: Callable[[int], bytes], size: int) -> bytes:
         return read(size)
     except EOFError:
         raise SnapshotError(f"the snapshot is truncated. {RETAKE}") from None
-    except (gzip.BadGzipFile, zlib.error):
+    except gzip.BadGzipFile, zlib.error:
         raise SnapshotError(f"the file is not a Vault snapshot, or is corrupt: invalid gzip data. {RETAKE}") from None
     except OSError as error:
         raise SnapshotError(f"cannot read the snapshot: {error.strerror}.") from None

@@ -50,7 +50,7 @@ def parse_key(text: str, source: str) -> bytes:
 def _parse_json(text: str, source: str) -> list[str]:
     try:
         document = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise SnapshotError(f"{source} is not valid JSON.") from None
     for name in _JSON_FIELDS:
         if (keys := document.get(name)) and isinstance(keys, list):

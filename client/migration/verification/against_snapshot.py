@@ -227,7 +227,7 @@ class SnapshotComparison:
     def _walk(self, kind: str, path: str, folder: str = "") -> Iterator[str]:
         try:
             keys = self._cluster.list_keys(path + folder)
-        except (Unavailable, Unauthenticated):
+        except Unavailable, Unauthenticated:
             raise
         except HoldfastError as error:
             self._recorder.fail(kind, path + folder, f"cannot be listed: {error.message}")

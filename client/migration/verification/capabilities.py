@@ -26,7 +26,7 @@ def find_patterns(policy: str) -> list[str]:
     """Return the path patterns of a policy document."""
     try:
         blocks = [item for item in parse(policy).items if item.key == "path"]
-    except (HclError, InvalidArgument):
+    except HclError, InvalidArgument:
         return _QUOTED_PATH.findall(policy)
     patterns = [block.labels[0] for block in blocks if block.labels]
     for block in blocks:  # the JSON forms

@@ -67,7 +67,7 @@ class Recorder:
             try:
                 pair = read(name)  # a difference is read again, because a token can expire between the two reads
                 return read(name) if (pair[0] is None) != (pair[1] is None) or find_changed(*pair) else pair
-            except (Unavailable, Unauthenticated):
+            except Unavailable, Unauthenticated:
                 raise
             except HoldfastError as error:
                 return error
@@ -183,7 +183,7 @@ class Comparison:
         """Return the keys under a path in either store. A failure is recorded as a difference."""
         try:
             return sorted({*self.source.list_keys(path), *self.target.list_keys(path)})
-        except (Unavailable, Unauthenticated):
+        except Unavailable, Unauthenticated:
             raise
         except HoldfastError as error:
             self.fail(kind, path, f"cannot be listed: {error.message}")

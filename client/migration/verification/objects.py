@@ -84,7 +84,7 @@ class Objects:
             return {}
         try:
             data = store.read(self.base + self.kind.path + name)
-        except (BadRequest, InvalidArgument):
+        except BadRequest, InvalidArgument:
             if self.route != "ssh/config/ca":  # its absence is an error
                 raise
             return None
@@ -136,7 +136,7 @@ def compare_objects(comparison: Comparison, objects: Objects) -> None:
     def has_issuer(reference: str) -> bool:
         try:
             return comparison.target.read(f"{objects.base}issuer/{reference}") is not None
-        except (FailedPrecondition, InvalidArgument):
+        except FailedPrecondition, InvalidArgument:
             return False
 
     def is_listed(store: Store, name: str) -> bool:

@@ -54,7 +54,7 @@ class VaultStore:
         """Send a POST that changes nothing. Return None if the token or lease that it names is not valid."""
         try:
             return _data(*self._api.get(f"/v1/{quote(path)}", method="POST", body=parameters))
-        except (BadRequest, PermissionDenied):
+        except BadRequest, PermissionDenied:
             return None
 
     def lacks_route(self, path: str) -> bool:
@@ -110,7 +110,7 @@ class ClusterStore:
         """Send a write that changes nothing. Return None if the token or lease that it names is not valid."""
         try:
             return self._logical.write(path, parameters).data
-        except (NotFound, PermissionDenied):
+        except NotFound, PermissionDenied:
             return None
 
     def check_import(self, digest: str) -> None:

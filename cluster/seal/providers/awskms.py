@@ -108,7 +108,7 @@ class AwsKmsProvider:
             response: dict[str, Any] = getattr(client, operation)(**arguments)
         except exceptions.ClientError as error:
             raise _error_of(str(error.response.get("Error", {}).get("Code", ""))) from None
-        except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
+        except exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError:
             raise ProviderError(
                 Health.MISCONFIGURED,
                 "this node has no AWS credentials: check the AWS credential chain (environment, shared files, role)",

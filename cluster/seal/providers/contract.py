@@ -10,7 +10,7 @@ import enum
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 import msgspec
 
@@ -25,8 +25,6 @@ CALL_TIMEOUT_S = 10.0
 
 SOCKET_TIMEOUT_S = 4.0
 """The socket timeout for providers that are reached over a network."""
-
-C = TypeVar("C", bound=Credentials, contravariant=True)
 
 
 class Health(enum.Enum):
@@ -149,7 +147,7 @@ PARAMETER_CHARS_MAX = 512
 
 
 @dataclass(frozen=True)
-class ProviderType(Generic[C]):
+class ProviderType[C: Credentials]:
     """A type of auto-unseal provider.
 
     name: the type name that operators use.

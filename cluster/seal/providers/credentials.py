@@ -117,7 +117,7 @@ Entry = TypeVar("Entry", bound=_Entry)
 _FILES = ("token_file", "ca_file", "module", "pin_file", "identity_file", "secret_file", "credentials_file")
 
 
-def with_paths_from(credentials: Entry, folder: Path) -> Entry:
+def with_paths_from[Entry: _Entry](credentials: Entry, folder: Path) -> Entry:
     """Return the entry with its relative paths resolved against `folder`."""
     paths = {name: getattr(credentials, name, "") for name in _FILES}
     return msgspec.structs.replace(credentials, **{n: str(folder / value) for n, value in paths.items() if value})

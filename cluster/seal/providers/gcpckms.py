@@ -112,7 +112,7 @@ class GcpCkmsProvider:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
         try:
             return parse_credentials(json.loads(text))
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             raise ProviderError(
                 Health.MISCONFIGURED,
                 f"{self._credentials_file} is not a Google credentials file of the type service_account,"

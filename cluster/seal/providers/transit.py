@@ -81,7 +81,7 @@ class TransitProvider:
                 self._post("/v1/auth/token/renew-self", {})
         try:
             return base64.b64decode(text, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise _unexpected_response() from None
 
     def _send(self, operation: str, body: dict[str, str], wanted: str) -> str:
@@ -90,7 +90,7 @@ class TransitProvider:
             raise _error_of(status, operation)
         try:
             value: Any = json.loads(answer)["data"][wanted]
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             raise _unexpected_response() from None
         if not isinstance(value, str):
             raise _unexpected_response()
@@ -154,7 +154,7 @@ class TransitProvider:
         ca_file = self._credentials.ca_file
         try:
             context = client_context(cafile=ca_file or None)
-        except (OSError, ssl.SSLError):
+        except OSError, ssl.SSLError:
             raise ProviderError(Health.MISCONFIGURED, f"ca_file {ca_file} is not a readable PEM file") from None
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         if self._credentials.tls_skip_verify:

@@ -89,7 +89,7 @@ class Connection:
         try:
             async with asyncio.timeout(START_S):
                 await self._start(executable)
-        except (TimeoutError, ValueError):
+        except TimeoutError, ValueError:
             raise FailedPrecondition(
                 f"the plug-in {self.entry.name} exited or did not complete its handshake: check that it is a Vault"
                 f" {self.entry.kind} plug-in for this platform that does not use the older plugin protocol (version 4"

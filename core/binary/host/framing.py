@@ -129,7 +129,7 @@ class Endpoint(asyncio.Protocol, ABC):
             self._loop.call_soon(self._resume_reading)
         try:
             self._input = self._parse(self._input + data)
-        except (ProtocolError, hpack.HPACKError, struct.error):
+        except ProtocolError, hpack.HPACKError, struct.error:
             self.close()
         else:
             self._send_bodies()  # not for each window update, because it visits every waiting stream

@@ -44,7 +44,7 @@ def of(template: str, subject: Subject, now: datetime) -> dict[str, Any]:
     text = _DIRECTIVE.sub(lambda result: json_codec.dumps(_value(result[1], subject, now)), template)
     try:
         claims = json_codec.loads(text.encode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         claims = None
     if not isinstance(claims, dict):
         raise InvalidArgument(

@@ -129,7 +129,7 @@ def _parse_jwk(members: tuple[tuple[str, Any], ...], name: str) -> Any:
     try:
         if isinstance(jwk.get("kid"), str) and jwk.get("alg") in signing.ALGORITHMS:
             return jwt.PyJWK(jwk).key
-    except (jwt.PyJWTError, ValueError, TypeError):
+    except jwt.PyJWTError, ValueError, TypeError:
         pass  # the cause may quote the key
     raise InvalidArgument(f"{name} must be a valid JWK with a kid and a supported alg", field=name)
 

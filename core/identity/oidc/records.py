@@ -147,7 +147,7 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
 T = TypeVar("T", Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)
 
 
-def decode(record: bytes, kind: type[T]) -> T:
+def decode[T: (Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)](record: bytes, kind: type[T]) -> T:
     """Decode a stored record. Raises BadRecord."""
     return decode_record(record, kind, "an OIDC provider record")
 

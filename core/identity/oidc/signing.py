@@ -74,7 +74,7 @@ def valid(key: Key, now: datetime) -> tuple[SigningKey, ...]:
 def sign(key: Key, claims: Mapping[str, Any]) -> str:
     """Return a JWT with these claims, signed by the current key."""
     private = load(key.present.private)
-    return jwt.encode(dict(claims), private, algorithm=key.algorithm, headers={"kid": key.present.id})
+    return jwt.encode(dict(claims), jwt.Key.load(private, key.algorithm), headers={"kid": key.present.id})
 
 
 def _public_key(signing_key: SigningKey) -> Any:
@@ -131,11 +131,11 @@ def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dic
     options: Any = {f"verify_{claim}": False for claim in ("exp", "iat", "jti", "nbf")}
     options["verify_aud"] = "audience" in wanted
     try:
-        algorithm = signing_key.algorithm or key.algorithm
-        claims: dict[str, Any] = jwt.decode(token, _public_key(signing_key), [algorithm], options=options, **wanted)
-    except (jwt.InvalidAudienceError, jwt.InvalidIssuerError):
+        public = jwt.Key.load(_public_key(signing_key), signing_key.algorithm or key.algorithm)
+        claims: dict[str, Any] = jwt.decode(token, public, options=options, **wanted)
+    except jwt.InvalidAudienceError, jwt.InvalidIssuerError:
         raise InvalidToken("error validating claims: the token has another audience or issuer") from None
-    except jwt.InvalidTokenError:
+    except jwt.InvalidTokenError, jwt.InvalidKeyError:
         raise InvalidToken(_BAD_SIGNATURE) from None
     not_before = claims.get("nbf", 0)  # a template can set it to any value
     if not (isinstance(not_before, int | float) and not_before <= now.timestamp() < claims.get("exp", 0)):

@@ -156,7 +156,7 @@ class Conformance:
             spec_document = document([Mounted("mount/", engine.type, specs)], version="0")
             try:
                 json.dumps(spec_document, allow_nan=False)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 failures.append("a parameter's schema is not JSON")
         _raise(failures)
 

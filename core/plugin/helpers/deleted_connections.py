@@ -10,7 +10,7 @@ A lease stores the counter, so no clock decides whether it belongs to a deleted 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -29,8 +29,6 @@ LOCAL_INDEX = "local/deleted-connections"
 FOLDER = "deleted-connections"
 COUNTER = "connection-deletions"
 _FINDINGS_MAX = 1000
-
-R = TypeVar("R")
 
 
 class _Counter(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,7 +77,7 @@ async def retain_in(view: View, folder: str, selector: dict[str, str]) -> Retent
     return retention
 
 
-async def find_for_revocation(
+async def find_for_revocation[R](
     context: LeaseContext, view: StorageView, path: str, kind: type[R], address: Callable[[R], str]
 ) -> R | None:
     """Return the connection with which to revoke a lease, or None.
@@ -110,7 +108,7 @@ async def read_later_deletions(replaced: View, snapshot: View) -> dict[str, byte
     return {path: record for path in paths if (record := await txn.get(path)) is not None}
 
 
-async def find_address(
+async def find_address[R](
     context: LeaseContext, view: StorageView, path: str, kind: type[R], address: Callable[[R], str]
 ) -> str | None:
     """Return the address of the connection that `find_for_revocation` finds, or None."""

@@ -7,17 +7,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 
-R = TypeVar("R")
-
 
 @dataclass(frozen=True, kw_only=True)
-class EmbeddedSecrets(Generic[R]):
+class EmbeddedSecrets[R]:
     """Records that `unsent apply` copies unless that would replace a secret. It lists the others."""
 
     folder: str

@@ -76,7 +76,7 @@ def trust_of(ca_pem: str, field: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the given CAs, or else the system's. Raises InvalidArgument."""
     try:
         return _trust(ca_pem)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise InvalidArgument(f"{field} contains no PEM-encoded certificate", field=field) from None
 
 
@@ -161,7 +161,7 @@ class Server:
             raise self._rejection(status, self._describe(response, body))
         try:
             return JsonResponse(status, json.loads(text) if text.strip() else None)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             if status in taken:
                 return JsonResponse(status, None)
             raise Rejected(f"{self.name} returned a response that is not JSON: check its URL") from None

@@ -24,7 +24,7 @@ class Timestamp(Field):
             if moment.tzinfo is None or moment.timestamp() < 0:
                 raise ValueError
             return moment.astimezone(UTC)
-        except (TypeError, ValueError, OverflowError):
+        except TypeError, ValueError, OverflowError:
             raise InvalidArgument(f"{name} must be a time such as 2027-01-31T00:00:00Z", field=name) from None
 
     def schema(self) -> dict[str, Any]:

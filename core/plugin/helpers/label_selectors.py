@@ -38,7 +38,7 @@ def expand_json_tabs(text: str) -> str:
     """Replace the tabs of valid JSON with spaces, because `parse_document` rejects them. Other text is unchanged."""
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return text.replace("\t", " ")
 
@@ -57,7 +57,7 @@ class Selector(Text):
             if text:
                 matches_selector(text, {})
                 _check_selector(parse_document(text))
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             raise InvalidArgument(
                 f'{name} must be a label selector such as {{"matchLabels": {{"tier": "web"}}}}, with strings as values',
                 field=name,

@@ -10,7 +10,7 @@ import socket
 import ssl
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
@@ -64,8 +64,6 @@ _SINCE_0_3 = (
 
 _OUTAGE_RESULTS = (51, 52, 80)
 """The result codes busy, unavailable and other, which is an internal error (RFC 4511)."""
-
-E = TypeVar("E", bound="LdapEndpoint")
 
 
 class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -197,7 +195,9 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         return attempts.prefer_working(self.urls(), url_address)
 
 
-async def updated_endpoint(ctx: HandlerContext, view: StorageView, before: E | type[E], gated: Iterable[str]) -> E:
+async def updated_endpoint[E: "LdapEndpoint"](
+    ctx: HandlerContext, view: StorageView, before: E | type[E], gated: Iterable[str]
+) -> E:
     """Return a configuration with a request's parameters applied. Raises InvalidArgument or FailedPrecondition.
 
     before: the stored configuration, or its class. gated: the subclass's settings that releases before 0.3.0 ignore.

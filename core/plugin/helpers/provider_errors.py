@@ -29,7 +29,7 @@ def parse_error(body: bytes) -> Mapping[str, Any]:
     """Return the JSON object in an error response, or an empty one."""
     try:
         return _as_object(json.loads(body))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
 
 

@@ -14,6 +14,6 @@ def limit_lifetime(requested_s: int, expiry: datetime | str | None, now: datetim
     try:
         expires_at = datetime.fromisoformat(expiry) if isinstance(expiry, str) else expiry
         remaining_s = math.ceil((expires_at - now).total_seconds()) if expires_at else 0
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return requested_s
     return remaining_s if 0 < remaining_s < requested_s else requested_s

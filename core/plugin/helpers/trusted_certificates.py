@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
-from typing import TypeVar
 
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
 from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
 
-R = TypeVar("R")
 
-
-def check_trusted(path: str, record_type: type[R], bundle: Callable[[R], str], api_path: str = "") -> RecordCheck:
+def check_trusted[R](path: str, record_type: type[R], bundle: Callable[[R], str], api_path: str = "") -> RecordCheck:
     """Return a check of the PEM bundle in each record. api_path: needed if it differs from the storage path."""
 
     def inspect(context: AttentionContext, name: str, record: R) -> list[Item]:

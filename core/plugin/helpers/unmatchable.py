@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from holdfast.common.insecure import Risk
 from holdfast.proto.errors import InvalidArgument
 
-R = TypeVar("R")
 
-
-def unmatchable(check: Callable[[R], object], record: R) -> list[Risk]:
+def unmatchable[R](check: Callable[[R], object], record: R) -> list[Risk]:
     """Return a risk for `insecure.accept` and `risk_findings` if `check` raises InvalidArgument for the record."""
     try:
         check(record)

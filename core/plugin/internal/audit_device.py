@@ -70,7 +70,7 @@ class Chain:
         try:
             stored = json.loads(last_line)["chain"]
             seq, mac = int(stored["seq"]), str(stored["mac"]).encode()
-        except (ValueError, KeyError, TypeError, OverflowError):
+        except ValueError, KeyError, TypeError, OverflowError:
             seq, mac = 0, b""
         head = last_line[: last_line.rfind(_MAC) + 1]
         expected = self._mac(hashlib.sha256(head).digest()).encode()

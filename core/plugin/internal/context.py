@@ -35,7 +35,7 @@ class Compute(Protocol):
         ...
 
 
-def run_without_thread(function: Callable[..., T], /, *args: Any) -> T:
+def run_without_thread[T](function: Callable[..., T], /, *args: Any) -> T:
     """Mark a call that costs less than a switch to a thread: `await ctx.compute(run_without_thread, function, ...)`.
 
     The call runs on the event loop, and a repeated handler still gets the same result. `generate` accepts it too.
@@ -43,7 +43,7 @@ def run_without_thread(function: Callable[..., T], /, *args: Any) -> T:
     return function(*args)
 
 
-async def inline(function: Callable[..., T], /, *args: Any) -> T:
+async def inline[T](function: Callable[..., T], /, *args: Any) -> T:
     """Implement Compute or Generate by calling the function directly, without memoization."""
     return function(*args)
 

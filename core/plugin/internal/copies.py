@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-Spec = TypeVar("Spec", bound="DataclassInstance")
 
-
-def copy_spec(spec: Spec, **changes: Any) -> Spec:
+def copy_spec[Spec: "DataclassInstance"](spec: Spec, **changes: Any) -> Spec:
     """Return a changed copy of an `OperationSpec` or a `PathSpec`, whose constructors only store their arguments."""
     kind = type(spec)
     if kind.__base__ is not object or hasattr(kind, "__post_init__"):  # a plugin's subclass may do more

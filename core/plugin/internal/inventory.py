@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -16,10 +16,8 @@ from holdfast.core.plugin.declared import parameters, updated
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.internal.needs import Need
 
-S = TypeVar("S", bound=msgspec.Struct)
 
-
-def from_response(kind: type[S], data: Mapping[str, Any]) -> S:
+def from_response[S: msgspec.Struct](kind: type[S], data: Mapping[str, Any]) -> S:
     """Load a declared record, and those that it contains, from a read's response. Raises InvalidArgument.
 
     Secrets and other attributes that a read omits get their defaults.

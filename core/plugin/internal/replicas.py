@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Mode, ReplicationState, decode
 from holdfast.core.plugin.internal.context import StorageView
 from holdfast.storage.view import View, transaction_of
-
-T = TypeVar("T")
 
 
 class RecordVersion(NamedTuple):
@@ -59,7 +57,7 @@ async def committed_revision(view: StorageView, path: str) -> int | None:
     return await transaction_of(view).committed_revision(f"{view.prefix}/{path}")
 
 
-async def read_without_retries(view: StorageView, reading: Awaitable[T]) -> T:
+async def read_without_retries[T](view: StorageView, reading: Awaitable[T]) -> T:
     """Await reads whose result stays correct if the records change meanwhile, so that the request is not repeated."""
     return await (transaction_of(view).unchecked(reading) if isinstance(view, View) else reading)
 

@@ -238,7 +238,7 @@ class RepairEngine:
             if finding.action is not Action.REMOVE:
                 return path, await password.begin(txn)
             await self._remove_mount(txn, finding_id)
-        except (Sealed, Fatal):
+        except Sealed, Fatal:
             raise
         except (HoldfastError, NothingDone) as error:
             txn.roll_back(before)

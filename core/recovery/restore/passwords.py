@@ -96,7 +96,7 @@ class PasswordRepair:
         try:
             async with self._calling():
                 await rotation.do(SideEffectContext(self._until))
-        except (Sealed, Fatal):
+        except Sealed, Fatal:
             raise
         except (HoldfastError, NothingDone) as error:
             if isinstance(error, NothingDone):
@@ -182,7 +182,7 @@ class PasswordRepair:
         before = txn.savepoint()
         try:
             rotation = await self._declared.served.begin_rotation(ctx, view, self._change.name)
-        except (Sealed, Fatal):
+        except Sealed, Fatal:
             raise
         except HoldfastError as error:
             txn.roll_back(before)
@@ -235,7 +235,7 @@ class PasswordRepair:
                 async with self._calling():
                     await log_in(Deadline(_TIMEOUT_S))
                 self._logins[key] = None
-            except (Sealed, Fatal):
+            except Sealed, Fatal:
                 raise
             except (HoldfastError, NothingDone) as error:
                 self._logins[key] = error

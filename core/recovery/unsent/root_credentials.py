@@ -128,6 +128,6 @@ class RootCredentials:
                     await self._declared.verify(record, Deadline(remaining_s))
         except Fatal:
             raise
-        except (HoldfastError, NothingDone, TimeoutError):
+        except HoldfastError, NothingDone, TimeoutError:
             return False
         return True

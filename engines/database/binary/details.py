@@ -40,7 +40,7 @@ def to_struct(details: Mapping[str, Any]) -> Struct:
     try:
         struct.update(details)
         from_struct(Struct.FromString(struct.SerializeToString()))  # only decoding limits the depth
-    except (ValueError, TypeError, OverflowError, RecursionError, SystemError, Error):
+    except ValueError, TypeError, OverflowError, RecursionError, SystemError, Error:
         raise InvalidArgument("a connection detail has invalid text, nesting or numbers", field="data") from None
     if struct.ByteSize() > _BYTES_MAX:
         raise InvalidArgument(f"the connection's details are over {_BYTES_MAX} bytes long: remove some", field="data")

@@ -178,6 +178,6 @@ def _is_valid_reply(method: str, reply: bytes) -> bool:
             details.to_struct(details.from_struct(pb.DatabaseSetup.FromString(reply).details))
         elif method == "NewUser":
             pb.DatabaseUser.FromString(reply)
-    except (DecodeError, ValueError, InvalidArgument):
+    except DecodeError, ValueError, InvalidArgument:
         return False
     return True

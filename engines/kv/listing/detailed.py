@@ -41,7 +41,7 @@ class DetailedLister(Lister):
         page = await select_page(ctx, partial(self._visible, ctx, view, self.name_filter(ctx)), presorted=True)
         return Response(data={"keys": page.keys} | ({"more": page.more} if ctx.data["more"] else {}))
 
-    async def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+    async def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str]:
         """Yield the names that follow `after`; with `exclude_deleted`, not those whose current version is deleted."""
         omits_overdue = await self.omits_names(ctx, view)
         async for name in super().names(ctx, view, after):
@@ -106,7 +106,7 @@ class DetailedLister(Lister):
                 previous, examined = name, len(names) if ctx.data["prefixes"] else examined + 1
         return names, ""
 
-    async def _listed(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+    async def _listed(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str]:
         name_filter = self.name_filter(ctx)
         async for name in self.names(ctx, view, after):
             if await _is_listed(ctx, view, name_filter, name):

@@ -47,7 +47,7 @@ def walk_folder(
     after: str,
     may_list: Callable[[str], Awaitable[bool]],
     find_filter: Callable[[str], Awaitable[EntryFilter | None]],
-) -> AsyncGenerator[str, None]:
+) -> AsyncGenerator[str]:
     """Yield, in storage order, the secrets at any depth below a folder and the subfolders that cannot be listed.
 
     folder: relative to the mount; "" or ending in "/". Names are relative to it, and a subfolder's name ends in "/".
@@ -56,7 +56,7 @@ def walk_folder(
     find_filter: returns the list filter of a subfolder that the caller may list, or of the folder itself for "".
     """
 
-    async def enter(subfolder: str, after: str) -> AsyncGenerator[str, None]:
+    async def enter(subfolder: str, after: str) -> AsyncGenerator[str]:
         if subfolder and not await may_list(subfolder):
             yield subfolder
             return

@@ -154,7 +154,7 @@ class Lister:
             facts["has_list_filter"] = True
         return Response(data={"keys": page.keys, **facts})
 
-    def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+    def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str]:
         """Yield the names that follow `after` in the order of the request's protocol, without checking permissions."""
         folder = _storage_folder(ctx)
         if ctx.data["recursive"]:
@@ -172,7 +172,7 @@ class Lister:
 
     async def _visible(
         self, ctx: HandlerContext, view: StorageView, names: NameFilter, after: str
-    ) -> AsyncGenerator[str, None]:
+    ) -> AsyncGenerator[str]:
         async for name in self.names(ctx, view, after):
             if await names.reveals(name) and (not ctx.data["filtered"] or await names.may_use(name)):
                 yield name

@@ -190,7 +190,7 @@ class _Restore:
             raise InvalidArgument("cas must name only secrets that are within path", field="cas")
         return sorted(path.removeprefix(mount.path) for path in paths)
 
-    async def _walk(self, mount: KvMount, folder: str, start: Cursor) -> AsyncGenerator[Cursor, None]:
+    async def _walk(self, mount: KvMount, folder: str, start: Cursor) -> AsyncGenerator[Cursor]:
         for stage in range(start.stage, 1 + SOURCES):
             after = start.name if stage == start.stage else ""
             if not stage:
@@ -243,7 +243,7 @@ class _Restore:
         return mount
 
 
-async def _following(names: list[str], start: Cursor) -> AsyncGenerator[Cursor, None]:
+async def _following(names: list[str], start: Cursor) -> AsyncGenerator[Cursor]:
     for name in names:
         if name > start.name:
             yield Cursor(0, name)

@@ -115,14 +115,14 @@ def _load_jwk(key: str) -> Any:
         if not name:
             raise InvalidKeyError
         return _VERIFIERS[name].from_jwk(key)
-    except (InvalidKeyError, ValueError):
+    except InvalidKeyError, ValueError:
         raise Problem("badPublicKey", "the key cannot be parsed, or uses an unsupported curve") from None
 
 
 def _object(text: bytes, what: str) -> dict[str, Any]:
     try:
         parsed = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     if not isinstance(parsed, dict):
         raise malformed(f"{what} must be a JSON object")

@@ -135,7 +135,7 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
         issued = (await signing.sign_and_store(ctx, asked.view, role, plan, instead_of_err="truncate")).data or {}
     except (InvalidArgument, FailedPrecondition, NotFound) as error:  # a fault of the issuer or role, not the client
         raise Problem("serverInternal", error.message) from None
-    except (Unavailable, Overloaded):
+    except Unavailable, Overloaded:
         raise SigningUnavailable from None
     if not role.no_store:
         path = f"certs/{issued['serial_number'].replace(':', '-')}"

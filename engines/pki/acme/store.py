@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.engines.pki import records
@@ -38,7 +38,6 @@ PENDING, PROCESSING, READY, VALID, INVALID, DEACTIVATED = (
 )
 REVOKED = "revoked"
 
-T = TypeVar("T", bound=Record)
 
 _ID = re.compile(r"[0-9]{1,6}-[0-9a-f]{32}")
 
@@ -147,7 +146,7 @@ def storage_path(folder: str, name: str) -> str:
     return f"acme/{folder}/{name.replace('-', '/')}"
 
 
-async def load(view: StorageView, folder: str, name: str, kind: type[T]) -> T:
+async def load[T: Record](view: StorageView, folder: str, name: str, kind: type[T]) -> T:
     """Load an order or an authorization. Raise Problem if it does not exist."""
     record = await records.find(view, storage_path(folder, name), kind)
     if record is None:

@@ -33,7 +33,7 @@ class PolicyIdentifiers(Texts):
         if isinstance(value, str) and value.lstrip()[:1] in ("[", "{"):
             try:
                 value = json.loads(value)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 raise InvalidArgument(f"{name} is not valid JSON", field=name) from None
             value = value if isinstance(value, list) else [value]
         if isinstance(value, list):
@@ -57,7 +57,7 @@ def _parse_policy(identifier: str, name: str) -> dict[str, str]:
     """Parse a policy identifier into oid, cps and notice. Raise InvalidArgument if it is malformed."""
     try:
         parsed = json.loads(identifier) if identifier.startswith("{") else {"oid": identifier}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = {}
     parts = {key: parsed.get(key) or "" for key in _POLICY_KEYS}
     all_strings = all(isinstance(value, str) for value in parts.values())

@@ -172,7 +172,7 @@ def read_time(text: str) -> int:
     try:
         moment = datetime.fromisoformat(text.strip())
         return int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidArgument("not_after must be a time such as 2027-01-31T00:00:00Z", field="not_after") from None
 
 

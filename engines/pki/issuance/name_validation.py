@@ -308,5 +308,5 @@ def decode_utf8_string(value: bytes) -> str:
         if value[0] != 0x0C or length != len(text):
             raise ValueError
         return text.decode()
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise InvalidArgument("csr contains an otherName that is not a string", field="csr") from None

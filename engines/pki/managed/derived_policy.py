@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from cryptography import x509
@@ -16,8 +16,6 @@ from holdfast.engines.pki.managed.fields import MONTHS_MAX
 from holdfast.engines.pki.managed.model import BITS_MAX, SELF, UNKNOWN, ManagedCertificate, Policy
 from holdfast.engines.pki.managed.policy_issuance import DN_NAMES
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-
-E = TypeVar("E", bound=x509.ExtensionType)
 
 _MONTH = timedelta(days=365.25) / 12
 _ATTRIBUTE_NAMES = {x509.ObjectIdentifier(oid): name for oid, name in DN_NAMES.items()}
@@ -113,8 +111,10 @@ def _derive_names(certificate: x509.Certificate) -> dict[str, tuple[str, ...]]:
     }
 
 
-def _find_extension(signed: x509.Certificate | x509.CertificateSigningRequest, kind: type[E]) -> E | None:
+def _find_extension[E: x509.ExtensionType](
+    signed: x509.Certificate | x509.CertificateSigningRequest, kind: type[E]
+) -> E | None:
     try:
         return signed.extensions.get_extension_for_class(kind).value
-    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
+    except x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError:
         return None

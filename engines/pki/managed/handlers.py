@@ -209,7 +209,7 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     policy = policy_of(ctx.data, policy_to_update(before))
     try:
         role = await authorize(ctx, view, policy)
-    except (PermissionDenied, FailedPrecondition, InvalidArgument):
+    except PermissionDenied, FailedPrecondition, InvalidArgument:
         if policy != policy_to_update(before):
             raise
         # Writing the same policy needs no authorization, and grants none.
@@ -291,7 +291,7 @@ async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[bytes]]:
             if b"-----BEGIN" not in data:
                 data = await ctx.compute(private_keys.read_pkcs12, data, ctx.data["password"])
             text = data.decode()
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             raise InvalidArgument(
                 "bundle is neither PEM nor base64 of a PKCS #12 file that this password decrypts", field="bundle"
             ) from None

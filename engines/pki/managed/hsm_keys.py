@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from cryptography import x509
@@ -45,8 +45,6 @@ from holdfast.engines.pki.managed.policy_issuance import (
     version_of,
 )
 from holdfast.proto.errors import Conflict, InvalidArgument
-
-T = TypeVar("T")
 
 
 class HsmKeyMaterial(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,7 +108,7 @@ async def import_version(
     return _run_in_hsm(hsm, ctx, view, before, managed, work, finish)
 
 
-def _run_in_hsm(
+def _run_in_hsm[T](
     hsm: Hsm,
     ctx: HandlerContext,
     view: StorageView,

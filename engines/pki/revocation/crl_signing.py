@@ -56,7 +56,7 @@ class _Time(Field):
         try:
             moment = datetime.fromisoformat(text)
             return int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp())
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise InvalidArgument(f"{name} must be a Unix time or like 2027-01-31T00:00:00Z", field=name) from None
 
     def schema(self) -> dict[str, Any]:

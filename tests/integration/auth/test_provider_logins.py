@@ -31,7 +31,10 @@ class TokenSigner:
     def credentials(self, **claims: str) -> dict[str, str]:
         now = int(time.time())
         times = {"iat": now, "nbf": now, "exp": now + 600}
-        return {"role": "web", "jwt": jwt.encode(times | claims, self._key, "RS256", headers={"kid": "1"})}
+        return {
+            "role": "web",
+            "jwt": jwt.encode(times | claims, jwt.Key.load(self._key, "RS256"), headers={"kid": "1"}),
+        }
 
 
 @pytest.fixture(scope="module")

@@ -85,7 +85,7 @@ def ask(running: Running, count: int, mount: str) -> list[str]:
         with running.client(node.api_address, max_retries=0) as client:
             try:
                 return client.logical.read(f"{mount}/creds/r").lease_id
-            except (errors.Overloaded, errors.Unavailable, errors.OutcomeUnknown):  # rejected, or a node was killed
+            except errors.Overloaded, errors.Unavailable, errors.OutcomeUnknown:  # rejected, or a node was killed
                 return ""
 
     eventually(lambda: running.cluster.leader(), "a node leads")

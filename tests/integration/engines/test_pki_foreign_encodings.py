@@ -29,7 +29,7 @@ def ask_vault(vault, path, **data):
     """Return the response's data, or None if Vault rejects the request."""
     try:
         return vault.write_data(path, data=data)["data"]
-    except (hvac.exceptions.InvalidRequest, hvac.exceptions.InternalServerError):
+    except hvac.exceptions.InvalidRequest, hvac.exceptions.InternalServerError:
         return None
 
 

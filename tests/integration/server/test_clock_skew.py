@@ -43,7 +43,7 @@ def test_a_follower_with_a_slow_clock_rejects_expired_tokens_and_reports_its_ske
             with running.client(address, token=token) as client:  # a new connection, which either process may get
                 try:
                     return bool(client.kv.get("a"))
-                except (errors.PermissionDenied, errors.Unauthenticated):
+                except errors.PermissionDenied, errors.Unauthenticated:
                     return False
 
         def create(kind: str, ttl: str) -> str:

@@ -161,7 +161,7 @@ def assert_closed_by_peer(
                 session = stack.enter_context(context.wrap_socket(session))
             session.sendall(greeting)
             received = session.recv(4096)
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return
         # Without TLS, a node sends at most a TLS alert (record type 21). For a non-member's certificate, it sends only
         # the rejection byte.

@@ -123,7 +123,7 @@ def connect(node: LocalNode, certs: Path, kind: Kind) -> ssl.SSLSocket:
 def is_closed(connection: ssl.SSLSocket) -> bool:
     try:
         return not connection.recv(4096)
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return True
 
 

@@ -134,7 +134,7 @@ class Leases(RuleBasedStateMachine):
             answer = self.run(
                 self.rig.respond("update", "sys/leases/renew", {"lease_id": held.lease_id, "increment": increment})
             )
-        except (NotFound, FailedPrecondition):
+        except NotFound, FailedPrecondition:
             ended = self.rig.time >= held.issued + ROLES[held.role][1]
             assert ended or not self.must_live(held), "a lease that lives was not renewed"
             return

@@ -43,7 +43,7 @@ def request(der):
 async def attempt(node, path, data):
     try:
         return await node.ask("update", path, data)
-    except (InvalidArgument, FailedPrecondition):
+    except InvalidArgument, FailedPrecondition:
         return None
 
 

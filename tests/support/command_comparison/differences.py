@@ -77,7 +77,7 @@ def _parse(text: str) -> Any:
         if text.startswith(("{", "[")):
             return json.loads(text)
         return yaml.safe_load(text) if re.match(r"- |[\w/.-]+:( |\n)(?! {5})", text) else None
-    except (ValueError, yaml.YAMLError):
+    except ValueError, yaml.YAMLError:
         return None
 
 

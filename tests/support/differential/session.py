@@ -51,7 +51,7 @@ def parse_response(response: requests.Response) -> Response:
 class Result:
     """The responses to one request: Holdfast's, Vault's and the control's."""
 
-    session: "Session"
+    session: Session
     responses: Sequence[Response]
 
     def values(self, field: str) -> list[Any]:

@@ -52,7 +52,7 @@ class Step:
     certificate: CertificateWithKey | None = None
     saves: Mapping[str, str] = field(default_factory=dict)
     """The dotted field of the response for each variable."""
-    after: tuple["Step", ...] = ()
+    after: tuple[Step, ...] = ()
     """The requests that precede it each time, such as the one for a secret that it uses up. They are not varied."""
     inspect: Callable[[Response], Effects] | None = None
     """Returns the effects of its success that `effects.py` cannot see."""
@@ -60,7 +60,7 @@ class Step:
     """The parameters that have cases here. None for all that the route has, and for its path segments."""
     is_awaited: bool = False
     """Whether it is repeated until it succeeds, because Vault prepares a mount in the background."""
-    undo: tuple["Step", ...] | None = None
+    undo: tuple[Step, ...] | None = None
     """The requests that restore the state after a write. None deletes its object, if the route can."""
     never_cleared: tuple[str, ...] = ()
     """The parameters for which no empty value may widen the request, even if omitting them does."""

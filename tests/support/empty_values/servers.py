@@ -84,7 +84,7 @@ class Server:
             try:
                 connection.request(step.method, url, body, headers)
                 response = connection.getresponse()
-            except (ConnectionError, ssl.SSLEOFError):
+            except ConnectionError, ssl.SSLEOFError:
                 connection.close()
                 continue
             content = response.read()

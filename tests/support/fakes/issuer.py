@@ -46,7 +46,7 @@ class Issuer:
     def token(self, **claims: Any) -> str:
         """Return a signed JWT."""
         ((key_id, key),) = self.keys.items()
-        return jwt.encode(claims, key, "ES256", headers={"kid": key_id})
+        return jwt.encode(claims, jwt.Key.load(key, "ES256"), headers={"kid": key_id})
 
     def pem(self) -> str:
         """The public key."""

@@ -23,10 +23,10 @@ class Pair(NamedTuple):
     holdfast: Any
     vault: Any
 
-    def map(self, function: Callable[[Any], Any]) -> "Pair":
+    def map(self, function: Callable[[Any], Any]) -> Pair:
         return Pair(function(self.holdfast), function(self.vault))
 
-    def field(self, section: str, name: str) -> "Pair":
+    def field(self, section: str, name: str) -> Pair:
         """Return a field of two responses."""
         return self.map(lambda response: response.body[section][name])
 

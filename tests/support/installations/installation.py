@@ -168,6 +168,8 @@ class Installation:
             vault.write(role, role_type="jwt", user_claim="sub", bound_audiences="ci", **settings)
             now = int(time.time())
             claims = {"sub": name, "aud": "ci", "iat": now, "nbf": now, "exp": now + 7200}
-            login = Request("POST", "auth/jwt/login", {"role": name, "jwt": jwt.encode(claims, self._signer, "ES256")})
+            login = Request(
+                "POST", "auth/jwt/login", {"role": name, "jwt": jwt.encode(claims, jwt.Key.load(self._signer, "ES256"))}
+            )
         auth = vault.call(*login, token="")["auth"]
         return Application(name, role, login if is_batch or rng.random() < 0.6 else None, auth)

@@ -54,5 +54,5 @@ def administrator(running: Running) -> Iterator[str]:
 def _look_up(root: Client, accessor: str) -> dict | None:
     try:
         return root.logical.write("auth/token/lookup-accessor", {"accessor": accessor}).data
-    except (errors.NotFound, errors.PermissionDenied, errors.InvalidArgument):
+    except errors.NotFound, errors.PermissionDenied, errors.InvalidArgument:
         return None

@@ -10,7 +10,7 @@ import asyncio
 import random
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from support.node.core_node import CoreNode
@@ -23,8 +23,6 @@ from support.virtual.virtual_time import run_in_virtual_time
 from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.proto.errors import HoldfastError
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -205,7 +203,7 @@ async def _check_seed(
 
     clusters = [secondary if workload.shared and rng.random() < 0.3 else primary for _ in concurrent]
     delays_s = [rng.choice([0, 0, rng.uniform(0, 0.002), rng.uniform(0, 0.02)]) for _ in concurrent]
-    results = await asyncio.gather(*map(send, concurrent, clusters, delays_s))
+    results = await asyncio.gather(*map(send, concurrent, clusters, delays_s, strict=True))
     state = [await _run(primary, namespace, step, tokens) for step in workload.reads]
 
     outcomes = list(zip(concurrent, results, strict=True))
@@ -224,7 +222,7 @@ async def _run_in_loop(_pool: WorkerPool, function: Callable[..., Any], *argumen
     return function(*arguments)
 
 
-def _simulate(main: Coroutine[Any, Any, T]) -> T:
+def _simulate[T](main: Coroutine[Any, Any, T]) -> T:
     with mock.patch.object(WorkerPool, "run", _run_in_loop):
         return run_in_virtual_time(main)
 

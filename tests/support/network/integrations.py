@@ -59,7 +59,11 @@ class Mount:
 
     def sign(self, **claims: Any) -> str:
         now = int(self.node.time)
-        return jwt.encode({"iat": now, "nbf": now, "exp": now + 600, "sub": "1", **claims}, _KEY, "RS256", {"kid": "k"})
+        return jwt.encode(
+            {"iat": now, "nbf": now, "exp": now + 600, "sub": "1", **claims},
+            jwt.Key.load(_KEY, "RS256"),
+            headers={"kid": "k"},
+        )
 
 
 class Case(NamedTuple):

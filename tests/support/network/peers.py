@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import uvloop
 
@@ -19,8 +19,6 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.server.certificates.pki import create_ca, issue_node
-
-T = TypeVar("T")
 
 LOOPS: dict[str, Callable[[], asyncio.AbstractEventLoop]] = {
     "asyncio": asyncio.new_event_loop,
@@ -40,7 +38,7 @@ def patient(**limits: Any) -> PeerLimits:
     return PeerLimits(**patience | limits)
 
 
-def run(main: Callable[[], Awaitable[T]], loop: str = "asyncio") -> T:
+def run[T](main: Callable[[], Awaitable[T]], loop: str = "asyncio") -> T:
     """Run a test; afterwards no task may be left and nothing may have gone to the loop's exception handler."""
     complaints: list[dict[str, Any]] = []
 
@@ -160,7 +158,7 @@ class RawPeerConnection:
         """The next frame; b"" at the end of the stream."""
         try:
             return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4), "big"))
-        except (asyncio.IncompleteReadError, ConnectionError, ssl.SSLError):
+        except asyncio.IncompleteReadError, ConnectionError, ssl.SSLError:
             return b""
 
     async def ended(self) -> None:

@@ -5,7 +5,6 @@ import ipaddress
 import os
 import socket
 import ssl
-import sys
 import tempfile
 import threading
 from collections.abc import Callable, Iterator

@@ -19,7 +19,7 @@ Call = Callable[[], Awaitable[Any]]
 class Row:
     """A kind of connection."""
 
-    set_up: Callable[["Cell"], Awaitable[Call]]
+    set_up: Callable[[Cell], Awaitable[Call]]
     """Returns a repeatable call that needs the connection."""
     uses_proxy: bool = False
     is_in_vault: bool = True

@@ -71,7 +71,7 @@ class Node:
     def time(self) -> float:
         return time.time()
 
-    async def start(self, *members: "Node", joins: "Node | None" = None, **settings: Any) -> None:
+    async def start(self, *members: Node, joins: Node | None = None, **settings: Any) -> None:
         """Start the process. members: all nodes, if there are several. joins: for Holdfast's retry_join."""
         if self.product == VAULT:
             command = [require("vault"), "server", "-config"]
@@ -107,7 +107,7 @@ class Node:
         if self.process.poll() is not None:
             raise CallFailed((self.directory / "log").read_text()[-500:])
 
-    async def initialize(self, *others: "Node") -> None:
+    async def initialize(self, *others: Node) -> None:
         shares = {"secret_shares": 1, "secret_threshold": 1}
         keys = await retry(lambda: self.ask("update", "sys/init", shares), START_S)
         for node in (self, *others):
@@ -155,7 +155,7 @@ class Node:
     async def write(self, path: str, /, **data: Any) -> Any:
         return await self.ask("update", path, data)
 
-    def _vault_settings(self, members: tuple["Node", ...]) -> dict[str, Any]:
+    def _vault_settings(self, members: tuple[Node, ...]) -> dict[str, Any]:
         joins = [{"leader_api_addr": member.url} for member in members]
         raft = {"path": str(self.directory), "node_id": self.name, "retry_join": json.dumps(joins)}
         return {
@@ -166,7 +166,7 @@ class Node:
             "storage": {"raft": raft} if members else {"inmem": {}},
         }
 
-    def _holdfast_settings(self, members: tuple["Node", ...]) -> dict[str, Any]:
+    def _holdfast_settings(self, members: tuple[Node, ...]) -> dict[str, Any]:
         files = issue_node(self.certificates, self.name, sorted({self.host} - {LOOPBACK}), [LOOPBACK])
         tls = {"cert_file": str(files.cert_file), "key_file": str(files.key_file)}
         tls["ca_file"] = str(self.certificates / "ca.crt")

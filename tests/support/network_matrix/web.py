@@ -19,7 +19,9 @@ HTTPS_PORT = 4443
 AZURE_LOGIN = f"https://{LOOPBACK}:4444"
 LOG_PORT = 514
 
-_SERVICE_ACCOUNT_TOKEN = jwt.encode({"iat": 1, "exp": 3601}, ec.generate_private_key(ec.SECP256R1()), "ES256")
+_SERVICE_ACCOUNT_TOKEN = jwt.encode(
+    {"iat": 1, "exp": 3601}, jwt.Key.load(ec.generate_private_key(ec.SECP256R1()), "ES256")
+)
 
 
 class Web:

@@ -37,7 +37,7 @@ class Pair:
         self.outcomes: list[Outcome] = []
         self.in_transit: Callable[[], Awaitable[object]] | None = None
 
-    async def start(self) -> "Pair":
+    async def start(self) -> Pair:
         self.follower.token = (await self.leader.bootstrap()).token
         return self
 

@@ -66,7 +66,7 @@ class Company:
     async def accepts(self, token: str, **more: Any) -> bool:
         try:
             await self.node.ask("read", "auth/token/lookup-self", token=token, **more)
-        except (PermissionDenied, Unauthenticated):
+        except PermissionDenied, Unauthenticated:
             return False
         return True
 

@@ -1,4 +1,4 @@
-"""Process file descriptors. Python's functions for them are missing from builds for older kernels, like conda-forge's."""
+"""Process file descriptors. Builds of Python for older kernels, like conda-forge's, lack the functions."""
 
 from holdfast.client.system import parent_watch
 

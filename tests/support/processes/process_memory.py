@@ -24,7 +24,7 @@ def find(pid: int, needles: Mapping[str, bytes]) -> dict[str, int]:
                 try:
                     memory.seek(offset)
                     chunk = memory.read(min(CHUNK_BYTES, end - offset))
-                except (OSError, ValueError, OverflowError):  # a device's pages, or unmapped meanwhile
+                except OSError, ValueError, OverflowError:  # a device's pages, or unmapped meanwhile
                     tail = b""
                     continue
                 if chunk == _UNTOUCHED:  # most of what a process has reserved

@@ -66,7 +66,7 @@ class Running:
 
     def writers(
         self, name: str, count: int = 1, *, nodes: Sequence[LocalNode] = (), timeout_s: float = 60
-    ) -> "list[Writer]":
+    ) -> list[Writer]:
         """Start writers against the given nodes, or against all."""
         config = self.config(*(node.api_address for node in nodes), timeout_s=timeout_s)
         writers = [Writer(config, f"{name}-{number}") for number in range(count)]

@@ -49,7 +49,7 @@ class _Receiver:
     """Outside the namespace."""
 
     def __init__(self) -> None:
-        self._runs: dict[Path, Generator[pytest.TestReport, None, None]] = {}
+        self._runs: dict[Path, Generator[pytest.TestReport]] = {}
         self._reports: dict[str, list[pytest.TestReport]] = {}
 
     @pytest.hookimpl(tryfirst=True)
@@ -94,7 +94,7 @@ def _namespace_command() -> list[str]:
     return [require("unshare"), *user, "--net", "sh", "-c", '"$0" link set lo up && exec "$@"', require("ip")]
 
 
-def _run_file(item: pytest.Item, namespace: list[str]) -> Generator[pytest.TestReport, None, None]:
+def _run_file(item: pytest.Item, namespace: list[str]) -> Generator[pytest.TestReport]:
     """Yield the reports of the marked tests in an item's file. Closing the pipe ends the run at its next report."""
     config = item.config
     tests = [test.nodeid for test in item.session.items if test.path == item.path and test.get_closest_marker(_MARKER)]

@@ -39,7 +39,7 @@ class Relay:
             connection.request(method, url, body.encode() or None, headers)
             response = connection.getresponse()
             text = response.read().decode("latin-1")
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.disconnect()
             return {"code": 0, "text": "", "headers": {}}
         return {"code": response.status, "text": text, "headers": {k.title(): v for k, v in response.getheaders()}}

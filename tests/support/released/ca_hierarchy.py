@@ -96,7 +96,9 @@ def check_leased_certificate(node: Node, facts: dict[str, Any]) -> None:
 
 
 def sign(content: Any, key: Any, **header: Any) -> dict[str, str]:
-    token = jwt.PyJWS().encode(json.dumps(content).encode(), key, header["alg"], {"typ": None, **header})
+    token = jwt.PyJWS().encode(
+        json.dumps(content).encode(), jwt.Key.load(key, header["alg"]), headers={"typ": None, **header}
+    )
     protected, payload, signature = token.split(".")
     return {"protected": protected, "payload": payload, "signature": signature}
 

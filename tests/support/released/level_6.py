@@ -70,7 +70,7 @@ def check_rotated_oidc_key_outlives_its_token(node: Node, id_token: str) -> None
     node.write("identity/oidc/key/brief/rotate")
     time.sleep(3)
     keys = jwt.PyJWKSet(node.read("identity/oidc/.well-known/keys")["keys"])
-    key = keys[jwt.get_unverified_header(id_token)["kid"]].key
+    key = keys[jwt.get_unverified_header(id_token)["kid"]]
     jwt.decode(id_token, key, ["ES256"], options={"verify_aud": False})
 
 

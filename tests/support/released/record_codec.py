@@ -94,7 +94,7 @@ def _rewrite(record: bytes, kind: type) -> tuple[bytes, str]:
 def _examine(name: str, records: Sequence[bytes]) -> ReleasedType | None:
     try:
         kind = pkgutil.resolve_name(f"holdfast.{name}")
-    except (ModuleNotFoundError, AttributeError):
+    except ModuleNotFoundError, AttributeError:
         return None
     return ReleasedType(describe(kind), [_rewrite(record, kind) for record in records])
 

@@ -24,6 +24,6 @@ def find_record_types() -> set[type]:
 def _is_decodable(kind: type) -> bool:
     try:
         msgspec.msgpack.Decoder(kind)
-    except (NameError, TypeError):  # an annotation is only for the type checker, or msgspec does not support it
+    except NameError, TypeError:  # an annotation is only for the type checker, or msgspec does not support it
         return False
     return not any("CustomType" in field.form for field in describe(kind).values())

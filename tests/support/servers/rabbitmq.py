@@ -84,7 +84,7 @@ def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
             try:
                 server.ask("whoami")
                 break
-            except (OSError, PermissionError):
+            except OSError, PermissionError:
                 assert process.poll() is None, (folder / "out.log").read_text()[-2000:]
                 assert time.monotonic() < end, "RabbitMQ does not answer"
                 time.sleep(0.1)

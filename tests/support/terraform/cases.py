@@ -60,7 +60,7 @@ class Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     resources: dict[str, Overrides]
 
     @classmethod
-    def load(cls) -> "Table":
+    def load(cls) -> Table:
         return msgspec.convert(yaml.safe_load((ROOT / "tests/clients/terraform/resources.yaml").read_text()), cls)
 
     def unlisted(self, schemas: Iterable[str]) -> list[str]:

@@ -20,7 +20,7 @@ class LoginPair:
         self.vault = vault.client
         self.mount = f"auth/pair{next(_numbers)}"
 
-    async def enable(self, method: str, **config: Any) -> "LoginPair":
+    async def enable(self, method: str, **config: Any) -> LoginPair:
         self.vault.write_data(f"sys/{self.mount}", data={"type": method})
         await self.node.ask("update", f"sys/{self.mount}", {"type": method})
         await self.write("config", **config)
@@ -48,11 +48,11 @@ class LoginPair:
         """Return the node's and Vault's `auth`, which is empty for a rejected login."""
         try:
             ours = await self.node.auth(f"{self.mount}/{path}", data, token="")
-        except (Unauthenticated, FailedPrecondition):
+        except Unauthenticated, FailedPrecondition:
             ours = {}
         try:
             theirs = self.vault.write_data(f"{self.mount}/{path}", data=data)["auth"]
-        except (hvac.exceptions.InvalidRequest, hvac.exceptions.InternalServerError):
+        except hvac.exceptions.InvalidRequest, hvac.exceptions.InternalServerError:
             theirs = {}
         return ours, theirs
 

@@ -29,7 +29,7 @@ class Operation:
     lists_only: bool
     is_public: bool
 
-    def serves(self, other: "Operation") -> bool:
+    def serves(self, other: Operation) -> bool:
         pattern = "[^/]+".join(map(re.escape, CAPTURE.split(self.path))) + (".*" if self.greedy else "")
         return self.verb == other.verb and re.fullmatch(pattern, CAPTURE.sub("x", other.path)) is not None
 

@@ -82,7 +82,7 @@ def _run_ci_job(vault: RaftVault) -> None:
     vault.write("auth/jwt/role/ci", role_type="jwt", token_policies="repository", **claims)
     now = int(time.time())
     signed = jwt.encode(
-        {"sub": "job", "aud": "ci", "repository": "org/repo", "iat": now, "exp": now + 3600}, key, "ES256"
+        {"sub": "job", "aud": "ci", "repository": "org/repo", "iat": now, "exp": now + 3600}, jwt.Key.load(key, "ES256")
     )
     token = vault.write("auth/jwt/login", role="ci", jwt=signed)["auth"]["client_token"]
     vault.read("kv/org/repo/deploy", token=token)

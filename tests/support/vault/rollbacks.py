@@ -53,7 +53,7 @@ class SavedCluster:
     shares: tuple[str, ...]
 
     @classmethod
-    def of(cls, running: Running, file: Path) -> "SavedCluster":
+    def of(cls, running: Running, file: Path) -> SavedCluster:
         Holdfast(running)("operator raft snapshot save", str(file))
         return cls(file, tuple(running.shares))
 

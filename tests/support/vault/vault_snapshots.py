@@ -31,7 +31,7 @@ class Api:
         self._http.trust_env, self._http.verify = False, str(ca_file) if ca_file else True
 
     @classmethod
-    def of_cluster(cls, running: Running) -> "Api":
+    def of_cluster(cls, running: Running) -> Api:
         return cls(f"https://{running.cluster.nodes[0].api_address}", running.token, running.cluster.ca_file)
 
     def close(self) -> None:

@@ -51,7 +51,7 @@ _AZURE_CLAIMS = _CLAIMS | {"iss": "https://sts.windows.net/t/", "tid": "t", "oid
 
 
 def _encode(claims: Mapping[str, Any]) -> str:
-    return jwt.encode(dict(claims), "k" * 32)
+    return jwt.encode(dict(claims), jwt.Key.load("k" * 32, "HS256"))
 
 
 @dataclass(frozen=True)

@@ -222,7 +222,7 @@ async def until_async(condition: Callable[[], Awaitable[bool]]) -> None:
         try:
             if await condition():
                 return
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             pass
         assert clock() < end, "the condition did not come about"
         await asyncio.sleep(0.005)

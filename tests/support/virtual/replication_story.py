@@ -77,7 +77,7 @@ class Story:
                         await asyncio.sleep(0.5)
                         continue
                     applied = await cluster.write(key, value, twin=f"twin of {key}")
-            except (OutcomeUnknown, TimeoutError):
+            except OutcomeUnknown, TimeoutError:
                 self.seen["outcome unknown"] += 1
             except HoldfastError:
                 self.seen["write refused"] += 1

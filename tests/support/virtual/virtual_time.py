@@ -95,7 +95,7 @@ def _elapsed_time_of(loop: asyncio.AbstractEventLoop) -> AbstractContextManager[
     return mock.patch.object(time, "clock_gettime", read)
 
 
-def run_in_virtual_time(main: Coroutine[Any, Any, T]) -> T:
+def run_in_virtual_time[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in a new virtual-time loop, and return its result."""
     before, node.Worker = node.Worker, LoopWorker  # type: ignore[misc, assignment]
     try:

@@ -61,7 +61,7 @@ def cloud() -> Iterator[Cloud]:
 
 def token(node: CoreNode, by: str = "cloud", **claims: Any) -> str:
     times = {"iat": int(node.time), "nbf": int(node.time), "exp": int(node.time) + 600}
-    return jwt.encode({**times, **claims}, KEYS[by], "RS256", headers={"kid": by})
+    return jwt.encode({**times, **claims}, jwt.Key.load(KEYS[by], "RS256"), headers={"kid": by})
 
 
 async def login(node: CoreNode, method: str, shown: str, role: str = "web", **more: str) -> dict[str, Any]:
@@ -439,7 +439,7 @@ async def test_google_credentials_file_precedes_the_metadata_service(
     grant = bearer_grant(outside[-1][1])
     claims = jwt.decode(
         grant["assertion"],
-        KEYS["account"].public_key(),
+        jwt.Key.load(KEYS["account"].public_key(), "RS256"),
         ["RS256"],
         audience=grant["url"],
         options={"verify_iat": False, "verify_exp": False},

@@ -75,13 +75,13 @@ async def test_github_default_endpoint(hosts: list[str]) -> None:
 async def test_azure_default_endpoint(hosts: list[str], environment: str, host: str) -> None:
     config = {"tenant_id": "t", "resource": "r", "environment": environment}
     node = await mounted(AzureMethod(), {"config": config, "role/web": {"bound_group_ids": "g"}})
-    await fails_to_connect(node, role="web", jwt=jwt.encode({}, KEY, "RS256", headers={"kid": "k"}))
+    await fails_to_connect(node, role="web", jwt=jwt.encode({}, jwt.Key.load(KEY, "RS256"), headers={"kid": "k"}))
     assert hosts == [host]
 
 
 async def test_gcp_needs_no_configuration(hosts: list[str]) -> None:
     node = await mounted(GcpMethod(), {"role/web": {"type": "gce", "bound_projects": "shop"}})
-    token = jwt.encode({"iss": "accounts.google.com"}, KEY, "RS256", headers={"kid": "k"})
+    token = jwt.encode({"iss": "accounts.google.com"}, jwt.Key.load(KEY, "RS256"), headers={"kid": "k"})
     await fails_to_connect(node, role="web", jwt=token)
     assert hosts == ["www.googleapis.com"]
 

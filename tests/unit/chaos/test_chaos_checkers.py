@@ -48,7 +48,7 @@ class HistoryBuilder:
         expected: int | None = None,
         error: str = "",
         **details: Any,
-    ) -> "HistoryBuilder":
+    ) -> HistoryBuilder:
         """An operation; `ended` None leaves it open."""
         invoke = len(self.entries)
         asked = None if f in ("read", "probe") else value
@@ -71,20 +71,20 @@ class HistoryBuilder:
 
     def state(
         self, at: float, node: str, *, sealed: bool = False, role: str = "follower", term: int = 1
-    ) -> "HistoryBuilder":
+    ) -> HistoryBuilder:
         value = {"role": role, "sealed": sealed, "term": term}
         return self._add(at, "monitor", "info", "state", node=node, value=value)
 
-    def phase(self, at: float, name: str) -> "HistoryBuilder":
+    def phase(self, at: float, name: str) -> HistoryBuilder:
         return self._add(at, "runner", "info", "phase", value=name)
 
-    def fault(self, at: float, name: str) -> "HistoryBuilder":
+    def fault(self, at: float, name: str) -> HistoryBuilder:
         return self._add(at, "nemesis", "info", "inject", value=name)
 
-    def healing(self, at: float, name: str) -> "HistoryBuilder":
+    def healing(self, at: float, name: str) -> HistoryBuilder:
         return self._add(at, "nemesis", "info", "healing", value=name)
 
-    def _add(self, at: float, process: str, kind: Any, f: str, **fields: Any) -> "HistoryBuilder":
+    def _add(self, at: float, process: str, kind: Any, f: str, **fields: Any) -> HistoryBuilder:
         self.entries.append(
             Entry(index=len(self.entries), time_ns=int(at * 1e9), wall_s=at, process=process, type=kind, f=f, **fields)
         )

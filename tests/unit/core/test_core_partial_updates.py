@@ -178,7 +178,7 @@ async def test_kubernetes_issuer_is_validated_when_configured(monkeypatch: pytes
 
     async def login(made_by: str, **config: Any) -> None:
         await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": HERE, **config})
-        token = jwt.encode({"iss": made_by}, "key of more than thirty-two bytes")
+        token = jwt.encode({"iss": made_by}, jwt.Key.load("key of more than thirty-two bytes", "HS256"))
         await node.ask("update", "auth/kubernetes/login", {"role": "web", "jwt": token}, token="")
 
     await login("any")

@@ -145,7 +145,7 @@ def test_random_value_must_not_become_much_shorter() -> None:
 
 
 def sign_jwt(expiry: int) -> str:
-    return jwt.encode({"exp": expiry}, uuid.uuid4().hex)
+    return jwt.encode({"exp": expiry}, jwt.Key.load(uuid.uuid4().hex, "HS256"))
 
 
 def sign_ssh_certificate(expiry: int) -> str:

@@ -215,7 +215,7 @@ def test_every_documented_command_parses(tmp_path: Path, monkeypatch: pytest.Mon
             tried += 1
             try:
                 parse(words)
-            except (click.exceptions.Exit, click.exceptions.NoArgsIsHelpError):
+            except click.exceptions.Exit, click.exceptions.NoArgsIsHelpError:
                 pass  # help was requested, or only a command group is named
             except click.ClickException as problem:
                 named = isinstance(problem, click.MissingParameter) and not whole

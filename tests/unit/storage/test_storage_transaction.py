@@ -5,7 +5,7 @@ import inspect
 import os
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from support.node.memory_store import MemoryStore
@@ -22,10 +22,8 @@ from holdfast.storage.store import Store
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View
 
-T = TypeVar("T")
 
-
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run[T](work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(work)
 
 

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
 T = TypeVar("T")
-R = TypeVar("R")
 
 BATCH_SIZE = 8
 """How many secrets are processed at once, and so how many values are in memory."""
@@ -144,7 +143,7 @@ def open_folder(app: App, mount: str, path: str, use: PathUse = PathUse.RECURSIV
         yield Folder(client, location)
 
 
-def process(function: Callable[[T], R], items: Iterable[T], doing: str, total: int | None) -> Iterator[R]:
+def process[T, R](function: Callable[[T], R], items: Iterable[T], doing: str, total: int | None) -> Iterator[R]:
     """Yield the result for each secret in order, and show the progress. `doing` is a verb, such as "Reading"."""
     progress = ProgressLine()
     remaining = iter(items)

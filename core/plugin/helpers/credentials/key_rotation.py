@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property, partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -39,8 +39,6 @@ from holdfast.core.plugin.side_effects import (
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.storage.feature_level import FeatureLevel
-
-C = TypeVar("C", bound=Record)
 
 WORK_FOLDERS = ("retired-key", DUE)
 """The storage folders in which the periodic task has work."""
@@ -99,7 +97,7 @@ class _LegacyQueue:
 
 
 @dataclass(frozen=True)
-class KeyRotation(Generic[C]):
+class KeyRotation[C: Record]:
     """Rotates the key in the configuration record at `path`.
 
     key_id: returns the ID of a configuration's key, or "" if it has none.

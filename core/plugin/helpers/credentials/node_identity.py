@@ -46,7 +46,7 @@ def google_token(scopes: Sequence[str], now_s: int, subject: str = "") -> str:
             return _google_sdk_token(credentials, scopes)
         url = str(credentials.get("token_uri") or _GOOGLE_TOKEN_URL)
         form = urlencode(_google_grant(credentials, url, scopes, now_s, subject)).encode()
-    except (OSError, ValueError, LookupError, TypeError, AttributeError, jwt.PyJWTError):
+    except OSError, ValueError, LookupError, TypeError, AttributeError, jwt.PyJWTError:
         raise NotAttempted(  # not chained: the cause may quote the key
             "the node's Google credentials file (GOOGLE_APPLICATION_CREDENTIALS, or gcloud's) is unreadable, or is not"
             " of the type service_account, authorized_user, external_account or impersonated_service_account:"
@@ -64,7 +64,7 @@ def needs_google_sdk() -> bool:
     try:
         path = google_credentials_file()
         return path is not None and json.loads(path.read_bytes())["type"] in _SDK_TYPES
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return False
 
 
@@ -130,7 +130,7 @@ def _google_grant(
     claims = {"iss": credentials["client_email"], "scope": " ".join(scopes), "aud": url, "iat": now, "exp": now + 3600}
     claims |= {"sub": subject} if subject else {}
     headers = {"kid": credentials.get("private_key_id", "")}
-    assertion = jwt.encode(claims, credentials["private_key"], "RS256", headers=headers)
+    assertion = jwt.encode(claims, jwt.Key.load(credentials["private_key"], "RS256"), headers=headers)
     return {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion}
 
 
@@ -156,7 +156,7 @@ def _azure_federated_token(token_file: Path, resource: str, client_id: str) -> s
             "client_assertion": token_file.read_text().strip(),
             "scope": f"{resource.rstrip('/')}/.default",
         }
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         raise NotAttempted(
             "the node's AZURE_FEDERATED_TOKEN_FILE is unreadable, or its AZURE_TENANT_ID is not set: correct that, or"
             " write credentials to config"

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self, TypeVar
 
 import msgspec
 import structlog
@@ -76,9 +76,7 @@ class Rotated(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, password=password, rotated=now, next_password="", tries=0, problem="")
 
 
-R = TypeVar("R", bound=Any)
 R_contra = TypeVar("R_contra", contravariant=True)
-S = TypeVar("S")
 S_contra = TypeVar("S_contra", contravariant=True)
 
 
@@ -91,7 +89,7 @@ class SetsPassword(Protocol[R_contra, S_contra]):
 
 
 @dataclass(frozen=True)
-class Rotation(Generic[R, S]):
+class Rotation[R: Any, S]:
     """Rotates the accounts stored at <folder>/<name>.
 
     kind: a subclass of Rotated.
@@ -273,7 +271,7 @@ class Rotation(Generic[R, S]):
 
 
 @dataclass(frozen=True)
-class RootRotation(Generic[R]):
+class RootRotation[R: Any]:
     """Rotates an engine's root credentials to a password that is never returned.
 
     kind: the record at <folder>/<name>, with `password` and `next_password`. During a rotation either may be valid, so

@@ -44,7 +44,7 @@ def _next(schedule: str, after: float) -> float:
 
     try:
         next_time: datetime = next(cronsim.CronSim(schedule, datetime.fromtimestamp(after, UTC)))
-    except (cronsim.CronSimError, StopIteration):
+    except cronsim.CronSimError, StopIteration:
         raise InvalidArgument(
             'rotation_schedule must be a five-field cron expression in UTC, such as "0 3 * * SAT"',
             field="rotation_schedule",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -23,9 +23,6 @@ from holdfast.core.plugin.side_effects import Deadline, SideEffect
 from holdfast.core.request import Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
-R = TypeVar("R", bound=Any)
-S = TypeVar("S")
-
 _ROTATION_STATE: Mapping[str, Field] = {
     "password": Text("The current password; empty if it was never rotated.", bytes_max=4096, secret=True),
     "next_password": Text("The password of an unfinished rotation, if any.", bytes_max=4096, secret=True),
@@ -34,7 +31,7 @@ _ROTATION_STATE: Mapping[str, Field] = {
 }
 
 
-class StaticRoles(Folder[R], Generic[R, S]):
+class StaticRoles[R: Any, S](Folder[R]):
     """The base class for an engine's static roles. kind: a subclass of Rotated with a `username`.
 
     Subclasses implement `_system`, `_new` and `_set`, which are the callbacks of Rotation.
@@ -215,7 +212,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         return await self._rotation.begin(ctx, view, ctx.fields["name"], role, role)
 
 
-def _with_next_rotation(role: R, next_rotation: float, now: float) -> R:
+def _with_next_rotation[R: Any](role: R, next_rotation: float, now: float) -> R:
     """Return an imported role whose next rotation is at the given Unix time, if that is not 0.
 
     The next rotation is computed from the last one, but Vault restarts the schedule when it is edited. The recorded

@@ -109,11 +109,19 @@ def _random(facts: TemplateData, length: int) -> str:
     return random_text(length, facts.random_bytes)
 
 
+def _equals_as_text(first: object, second: object, *more: object) -> bool:
+    """Unlike Go's `eq`, this compares a number with a string. Stored templates may rely on that."""
+    return to_text(first) in map(to_text, (second, *more))
+
+
+def _to_utf16le(value: object) -> bytes:
+    return to_text(value).encode("utf-16-le")
+
+
 _FUNCTIONS: Mapping[str, Function] = {
     **TEXT_FUNCTIONS,
-    # Unlike Go's, this `eq` compares a number with a string. Stored templates may rely on that.
-    "eq": lambda first, second, *more: to_text(first) in map(to_text, (second, *more)),
-    "utf16le": lambda value: to_text(value).encode("utf-16-le"),
+    "eq": _equals_as_text,
+    "utf16le": _to_utf16le,
 }
 
 

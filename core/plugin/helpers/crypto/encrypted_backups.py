@@ -67,7 +67,7 @@ async def decrypt_backup(view: StorageView, path: str, kind: str, backup: bytes)
             return zlib.decompressobj().decompress(
                 AESGCM(key).decrypt(nonce, text, _FORMAT + kind.encode()), _UNPACKED_BYTES_MAX
             )
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             pass
     raise InvalidArgument(f"backup is not a {kind} backup that was created by this mount", field="backup")
 

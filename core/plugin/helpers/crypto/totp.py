@@ -119,7 +119,7 @@ def secret_of(text: str, field: str) -> bytes:
     packed = "".join(text.split()).replace("-", "").rstrip("=").upper()
     try:
         secret = base64.b32decode(packed + "=" * (-len(packed) % 8))
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         secret = b""
     if not secret:
         raise InvalidArgument(f"{field} does not contain a valid base32 key", field=field)

@@ -47,7 +47,8 @@ class _Certificate(_Wrapper):
 
 class _Crl(_Wrapper):
     def __iter__(self) -> Iterator[x509.RevokedCertificate]:
-        return iter(self._fields)
+        entries: Iterator[x509.RevokedCertificate] = iter(self._fields)
+        return entries
 
     def public_bytes(self, encoding: Encoding) -> bytes:
         if encoding != Encoding.DER:

@@ -10,7 +10,7 @@ import functools
 import warnings
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -34,8 +34,6 @@ _CACHED_MAX = 256
 
 # Many old roots have the serial number 0.
 warnings.filterwarnings("ignore", "Parsed a serial number which wasn't positive")
-
-Signed = TypeVar("Signed", x509.Certificate, x509.CertificateSigningRequest)
 
 
 class Names(NamedTuple):
@@ -94,7 +92,9 @@ def is_csr_signature_valid(parsed: x509.CertificateSigningRequest, der: bytes) -
     return is_signature_valid(parsed, signed, parsed.public_key())
 
 
-def _parse(der: bytes, load: Callable[[bytes], Signed], normalize: Callable[[bytes], bytes]) -> Signed:
+def _parse[Signed: (x509.Certificate, x509.CertificateSigningRequest)](
+    der: bytes, load: Callable[[bytes], Signed], normalize: Callable[[bytes], bytes]
+) -> Signed:
     with suppress(*LIBRARY_ERRORS):
         return load(der)
     if len(der) > NORMALIZED_BYTES_MAX:
@@ -118,7 +118,7 @@ def _load_csr(der: bytes) -> x509.CertificateSigningRequest:
     return parsed
 
 
-def _is_original(parsed: Signed, der: bytes) -> bool:
+def _is_original[Signed: (x509.Certificate, x509.CertificateSigningRequest)](parsed: Signed, der: bytes) -> bool:
     return parsed.public_bytes(Encoding.DER) == der
 
 

@@ -114,7 +114,7 @@ def test_program_exits_when_run_is_killed(running: Running, tmp_path: Path, kind
 def _is_dead(number: int) -> bool:
     try:
         return ") Z " in Path(f"/proc/{number}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
 
 

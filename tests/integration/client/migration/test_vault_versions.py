@@ -83,7 +83,9 @@ def oldest(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace
         for name, (path, body, _) in REQUESTS.items():
             vault.call("POST", path, body, token=tokens[name])
         claims = {"sub": "job", "nbf": 1, "exp": int(time.time()) + 3600}
-        vault.call("POST", "auth/jwt/login", {"role": "used", "jwt": jwt.encode(claims, KEY, "ES256")}, token="")
+        vault.call(
+            "POST", "auth/jwt/login", {"role": "used", "jwt": jwt.encode(claims, jwt.Key.load(KEY, "ES256"))}, token=""
+        )
         snapshot = vault.save_snapshot(log.with_name("vault.snap"))
         holdfast = Holdfast(running, **vault.environment)
         keys = "\n".join(vault.keys[:2])

@@ -49,7 +49,7 @@ def test_node_that_missed_key_rotations_decrypts_new_records() -> None:
                     try:
                         if client.kv.get("hot", stale=True).data != {"value": -1}:
                             caught_up.set()
-                    except (errors.Unavailable, errors.OutcomeUnknown):
+                    except errors.Unavailable, errors.OutcomeUnknown:
                         pass  # partitioned, or installing the snapshot
                     except errors.HoldfastError as problem:
                         wrong.append(problem)

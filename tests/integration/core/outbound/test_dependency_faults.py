@@ -218,7 +218,7 @@ def test_auth_methods_neither_raise_nor_ignore_a_plain_unavailable() -> None:
 async def is_allowed(request: Awaitable[Any]) -> bool:
     try:
         await request
-    except (Unauthenticated, FailedPrecondition, Rejected):
+    except Unauthenticated, FailedPrecondition, Rejected:
         return False
     return True
 

@@ -53,7 +53,7 @@ class Region:
     def password(self) -> str | None:
         try:
             return json.loads(self.aws.get_secret_value(**SECRET)["SecretString"])["password"]
-        except (ClientError, BotoCoreError):
+        except ClientError, BotoCoreError:
             return None
 
     def wait_for_rotation(self, previous: str) -> str:

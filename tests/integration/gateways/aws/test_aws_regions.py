@@ -95,7 +95,7 @@ def test_a_performance_secondary_can_serve_only_its_replicas() -> None:
         def names() -> list[str]:
             try:
                 return [secret["Name"] for secret in replica.list_secrets()["SecretList"]]
-            except (ClientError, BotoCoreError):  # during the initial copy
+            except ClientError, BotoCoreError:  # during the initial copy
                 return []
 
         eventually(lambda: names() == ["shared"], "the secondary lists its replica", every_s=0.5)

@@ -45,7 +45,7 @@ LOST = {"moved", "former member"}
 
 def log_in(api: Api, mount: str, user: str, group: str = "staff") -> Any:
     claims = {"sub": user, "aud": "ci", "groups": [group], "exp": datetime.now(UTC) + timedelta(hours=1), "nbf": 1}
-    return api.write(f"auth/{mount}/login", role="app", jwt=jwt.encode(claims, SIGNER, "ES256"))["auth"]
+    return api.write(f"auth/{mount}/login", role="app", jwt=jwt.encode(claims, jwt.Key.load(SIGNER, "ES256")))["auth"]
 
 
 def fill_vault(vault: Api) -> dict[str, Any]:

@@ -67,7 +67,7 @@ def sign(api: Api, name: str, login: dict[str, str]) -> Any:
 def verifies(api: Api, token: str) -> bool:
     keys = {key["kid"]: jwt.PyJWK(key) for key in api.call("GET", "identity/oidc/.well-known/keys")["keys"]}
     key = keys.get(jwt.get_unverified_header(token)["kid"])
-    return key is not None and bool(jwt.decode(token, key.key, [key.algorithm_name], options={"verify_aud": False}))
+    return key is not None and bool(jwt.decode(token, key, [key.algorithm_name], options={"verify_aud": False}))
 
 
 def fill_vault(vault: RaftVault, checksum: str) -> SimpleNamespace:

@@ -53,7 +53,7 @@ def test_corrupt_byte_in_append_entries_is_detected_or_harmless(data: st.DataObj
         message = messages.decode(bytes(wire))
         if isinstance(message, Append):
             accept(journal, 0, message)
-    except (MalformedMessage, Diverged):
+    except MalformedMessage, Diverged:
         return
     for index in range(2, journal.last_index + 1):
         assert journal.entry(index) == entries[index - 2]

@@ -149,7 +149,7 @@ class KeyTermsMachine(RuleBasedStateMachine):
                 await work()
             except Crash:
                 return False
-            except (Conflict, HoldfastError):
+            except Conflict, HoldfastError:
                 pass
             return True
 

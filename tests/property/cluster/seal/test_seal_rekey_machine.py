@@ -181,7 +181,7 @@ class RekeyMachine(RuleBasedStateMachine):
             try:
                 self.runner.run(give("0" * 32, text))
                 raise AssertionError("taken under a wrong nonce")
-            except (InvalidArgument, FailedPrecondition):
+            except InvalidArgument, FailedPrecondition:
                 pass
 
     @rule()

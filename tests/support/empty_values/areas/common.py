@@ -62,7 +62,11 @@ def signing_key() -> rsa.RSAPrivateKey:
 def sign(**claims: Any) -> str:
     """Return a JWT that outlasts the test."""
     now = int(time.time())
-    return jwt.encode({"iat": now, "nbf": now, "exp": now + 7200, **claims}, signing_key(), "RS256", {"kid": "key"})
+    return jwt.encode(
+        {"iat": now, "nbf": now, "exp": now + 7200, **claims},
+        jwt.Key.load(signing_key(), "RS256"),
+        headers={"kid": "key"},
+    )
 
 
 def generate_pgp_key() -> str:

@@ -25,7 +25,11 @@ def _key_id(signer: str) -> str:
 def sign(state: State, signer: str, claims: dict[str, Any]) -> str:
     """signer: "google", or "account" for the key that Google manages for the service accounts."""
     now = int(state.clock())
-    return jwt.encode({"iat": now, "exp": now + 600, **claims}, signing_key(signer), "RS256", {"kid": _key_id(signer)})
+    return jwt.encode(
+        {"iat": now, "exp": now + 600, **claims},
+        jwt.Key.load(signing_key(signer), "RS256"),
+        headers={"kid": _key_id(signer)},
+    )
 
 
 def publish_keys(state: State, path: str) -> Any:
@@ -59,7 +63,7 @@ def exchange_assertion(state: State, form: dict[str, list[str]]) -> tuple[int, A
         if email in state.disabled or not state.is_visible(key_id):
             continue
         with contextlib.suppress(jwt.InvalidTokenError):
-            jwt.decode(assertion, public, ["RS256"], audience=audiences, options=_ANY_TIME)
+            jwt.decode(assertion, jwt.Key.load(public, "RS256"), audience=audiences, options=_ANY_TIME)
             token = _issue_token(state, email, _TOKEN_S)
             return 200, {"access_token": token, "expires_in": _TOKEN_S - 1, "token_type": "Bearer"}
     return rejection

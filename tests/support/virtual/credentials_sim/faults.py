@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from support.virtual.credentials_sim import checks
 from support.virtual.credentials_sim.environment import BACKOFF_S_MAX, LATENCY_S
@@ -14,10 +13,8 @@ from support.virtual.credentials_sim.world import World
 from support.virtual.replication_sim.topology import command_secondary
 from support.virtual.replication_sim.world import NotApplicable
 
-T = TypeVar("T")
 
-
-async def disturbed(world: World, site: Site, mount: Mount, request: Awaitable[T]) -> T:
+async def disturbed[T](world: World, site: Site, mount: Mount, request: Awaitable[T]) -> T:
     """Run a request. Sometimes its leader is killed meanwhile, or a client asks the mount for credentials."""
     kind = world.rng.choices(["none", "leader kill", "race", "partition", "lost response"], [10, 4, 4, 1, 2])[0]
     if kind == "none":
@@ -34,7 +31,7 @@ async def disturbed(world: World, site: Site, mount: Mount, request: Awaitable[T
     return result
 
 
-async def _soon(world: World, work: Awaitable[T], latencies: int) -> T:
+async def _soon[T](world: World, work: Awaitable[T], latencies: int) -> T:
     await asyncio.sleep(world.rng.uniform(0, latencies * LATENCY_S))
     return await work
 

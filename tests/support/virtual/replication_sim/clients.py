@@ -173,7 +173,7 @@ async def log_in(world: World) -> None:
     world.counts["login"] += 1
     try:
         await cluster.request("read", "auth/token/lookup-self", token=login.response.auth["client_token"])
-    except (Unauthenticated, PermissionDenied):
+    except Unauthenticated, PermissionDenied:
         raise Violation(f"secondary writes: a login at {cluster} returned a token that is rejected") from None
     except Unavailable:
         return

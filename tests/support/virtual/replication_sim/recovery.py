@@ -268,7 +268,7 @@ async def _check_static_role(world: World, primary: Cluster) -> None:
     for _ in range(60):
         try:
             response = await world.admin(primary, "read", "database/static-creds/app")
-        except (FailedPrecondition, Unavailable):  # a rotation is in progress
+        except FailedPrecondition, Unavailable:  # a rotation is in progress
             pass
         else:
             if response.data["password"] == world.database.passwords["app"]:

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 from unittest import mock
 
 from support.virtual.replication_sim.environment import SimulationLoop, Trace, Violation, simulated_environment
@@ -16,8 +15,6 @@ from support.virtual.replication_sim.topology import activate_over
 from support.virtual.replication_sim.world import BaseWorld
 
 from holdfast.server.replication import activation
-
-W = TypeVar("W", bound=BaseWorld)
 
 
 @dataclass(frozen=True)
@@ -41,7 +38,7 @@ class Result:
         return "\n".join((*self.trace, f"seed {self.seed}: {self.violation}", f"replay: {replay}"))
 
 
-def simulate(
+def simulate[W: BaseWorld](
     seed: int, create_world: Callable[[int, Path, Trace], W], scenario: Callable[[W], Awaitable[None]], target: str
 ) -> Result:
     with asyncio.Runner(loop_factory=SimulationLoop) as runner:
@@ -54,7 +51,7 @@ def simulate(
     return Result(seed, violation, trace.lines, world.counts, target)
 
 
-async def _find_violation(world: W, scenario: Callable[[W], Awaitable[None]]) -> str:
+async def _find_violation[W: BaseWorld](world: W, scenario: Callable[[W], Awaitable[None]]) -> str:
     try:
         await scenario(world)
         world.raise_violations()

@@ -220,7 +220,7 @@ async def revoke(world: World) -> None:
     token = (await world.admin(revoked, "update", "auth/token/create", settings)).auth["client_token"]
     try:
         await primary.request("read", "auth/token/lookup-self", token=token)
-    except (Unauthenticated, PermissionDenied):
+    except Unauthenticated, PermissionDenied:
         world.counts["revoked secondary rejected"] += 1
     else:
         raise Violation(f"keys: {primary} accepts a batch token that {revoked} created after its revocation")

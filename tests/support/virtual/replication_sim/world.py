@@ -197,7 +197,7 @@ class World(BaseWorld):
         for token in self.root_tokens:
             try:
                 await cluster.request("read", "auth/token/lookup-self", token=token)
-            except (Unauthenticated, PermissionDenied):
+            except Unauthenticated, PermissionDenied:
                 continue
             return token
         raise Violation(f"recovery: {cluster} accepts no root token")
@@ -209,7 +209,7 @@ class World(BaseWorld):
         tokens = self.root_tokens if cluster is not self.rome else self.root_tokens[::-1]
         try:
             return await cluster.request(operation, path, data, token=tokens[0], **more)
-        except (Unauthenticated, PermissionDenied):
+        except Unauthenticated, PermissionDenied:
             return await cluster.request(operation, path, data, token=tokens[1], **more)
 
     async def send(

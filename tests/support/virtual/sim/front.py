@@ -278,7 +278,7 @@ class Front:
         """Whether a response that was evaluated earlier may still be sent."""
         try:
             self._gate()
-        except (Sealed, NoLeader):
+        except Sealed, NoLeader:
             return False
         return True
 

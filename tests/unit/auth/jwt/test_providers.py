@@ -126,7 +126,7 @@ async def test_google_groups_and_custom_schemas(provider: Issuer, monkeypatch: p
             (assertion,) = parse_qs(request.body.decode())["assertion"]
             grant = jwt.decode(
                 assertion,
-                key.public_key(),
+                jwt.Key.load(key.public_key(), "RS256"),
                 ["RS256"],
                 {"verify_exp": False, "verify_iat": False},
                 audience=f"{url}/token",

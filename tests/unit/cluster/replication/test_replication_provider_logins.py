@@ -162,7 +162,9 @@ async def test_key_that_is_withdrawn_during_an_outage_stays_rejected(
 
     async def log_in(cluster: ServedCluster, key_id: str) -> None:
         claims = {"iss": "https://issuer.test/t", "tid": "t", "aud": "app", "sub": "ada", "oid": "ada"}
-        token = jwt.encode(claims | {"exp": int(cluster.time) + 60}, keys[key_id], "RS256", {"kid": key_id})
+        token = jwt.encode(
+            claims | {"exp": int(cluster.time) + 60}, jwt.Key.load(keys[key_id], "RS256"), headers={"kid": key_id}
+        )
         await cluster.auth("auth/m/login", {"role": "web", "jwt": token}, token="")
 
     monkeypatch.setattr(jwt_keys, "fetch_jwks", fetch_jwks)

@@ -107,7 +107,7 @@ async def find_broken(probes: Probes) -> set[str]:
         try:
             if not await probe():
                 broken.add(path)
-        except (FailedPrecondition, InvalidArgument, NotFound, Unauthenticated):
+        except FailedPrecondition, InvalidArgument, NotFound, Unauthenticated:
             broken.add(path)
     return broken
 

@@ -259,7 +259,7 @@ async def test_decisions_equal_those_of_real_requests() -> None:
             try:
                 await node.ask(operation, path, token=auth["client_token"], lenient=True, **request)
                 real = "allowed"
-            except (PermissionDenied, Unauthenticated):
+            except PermissionDenied, Unauthenticated:
                 real = "denied"
             except HoldfastError:
                 real = "unsupported"

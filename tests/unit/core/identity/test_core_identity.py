@@ -50,7 +50,7 @@ class Identity:
         self._seed = 0
 
     @classmethod
-    async def made(cls) -> "Identity":
+    async def made(cls) -> Identity:
         made = cls(await CoreNode().bootstrap())
         await made.node.ask("update", "sys/mounts/team", {"type": "kv"})
         return made

@@ -59,7 +59,7 @@ class Owner:
     async def _could_login_subscribe(self) -> bool:
         try:
             auth = await self._holder.log_in()
-        except (Unauthenticated, PermissionDenied):
+        except Unauthenticated, PermissionDenied:
             return False
         paths = ["sys/events/subscribe/kv-v2/data-write", "secret/data/db"]
         found = await Site(self._site.cluster, auth["client_token"], {}).write("sys/capabilities-self", paths=paths)
@@ -169,7 +169,7 @@ class Owner:
         with suppress(NotFound):
             await self._site.write(f"identity/entity/id/{self._entity}", **changes)
 
-    async def apply(self, change: "Change") -> None:
+    async def apply(self, change: Change) -> None:
         self.history.append(change.__name__)
         await change(self)
 

@@ -191,7 +191,7 @@ async def test_every_built_in_list_can_be_filtered_also_when_it_is_read() -> Non
             continue
         try:
             complete = await node.ask(one.operation, one.path)
-        except (NotFound, InvalidArgument):
+        except NotFound, InvalidArgument:
             continue
         if complete.get("keys"):
             with pytest.raises(NotFound, match="no entries found"):

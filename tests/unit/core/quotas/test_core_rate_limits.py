@@ -42,7 +42,7 @@ class RateLimitedNode(CoreNode):
                 await self.ask("read", path, **more)
             except Overloaded:
                 continue
-            except (NotFound, Unauthenticated):
+            except NotFound, Unauthenticated:
                 pass
             passed += 1
         return passed
@@ -109,7 +109,7 @@ async def test_role_logins_have_separate_rate_limit() -> None:
                 await node.ask("update", f"auth/userpass/{path}", {"role": role} if role else {}, token="")
             except Overloaded:
                 continue
-            except (NotFound, Unauthenticated):
+            except NotFound, Unauthenticated:
                 pass
             passed += 1
         counts.append(passed)

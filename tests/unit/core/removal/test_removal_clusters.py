@@ -32,7 +32,7 @@ async def log_in(site: Site, name: str = "ann") -> Site:
 async def is_accepted(user: Site) -> bool:
     try:
         await ask(user, "read", "auth/token/lookup-self")
-    except (PermissionDenied, Unauthenticated):
+    except PermissionDenied, Unauthenticated:
         return False
     return True
 

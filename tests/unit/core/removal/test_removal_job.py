@@ -303,7 +303,7 @@ class Creations:
     async def _succeeds(self, path: str, **data: str) -> bool:
         try:
             return await self._company.node.ask("update", path, data) is not None
-        except (InvalidArgument, NotFound, PermissionDenied):
+        except InvalidArgument, NotFound, PermissionDenied:
             return False
 
 

@@ -66,7 +66,7 @@ def test_created_token_follows_the_mode(case: Case, applies: bool) -> None:
         node, creator = await node_with_creator(case.role)
         try:
             token = await node.token_by(f"auth/token/{case.route}", case.request, **creator)
-        except (InvalidArgument, PermissionDenied):
+        except InvalidArgument, PermissionDenied:
             return REJECTED
         return (await node.ask("update", "auth/token/lookup", {"token": token})).get(case.field)
 

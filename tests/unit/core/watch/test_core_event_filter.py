@@ -48,7 +48,7 @@ def comparisons(draw: st.DrawFn) -> tuple[str, str]:
 
 def combine(parts: st.SearchStrategy) -> st.SearchStrategy:
     forms = st.sampled_from(["{} and {}", "{} or {}", "not {}", "({})", "not({})"])
-    return st.builds(lambda form, *pairs: tuple(map(form.format, *pairs)), forms, parts, parts)
+    return st.builds(lambda form, *pairs: tuple(map(form.format, *pairs, strict=True)), forms, parts, parts)
 
 
 @given(st.recursive(comparisons(), combine, max_leaves=6))

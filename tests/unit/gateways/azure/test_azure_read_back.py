@@ -41,7 +41,7 @@ class Write(NamedTuple):
     method: str
     path: str
     body: dict[str, Any]
-    after: "Write | None" = None
+    after: Write | None = None
 
     async def send(self, azure: Azure, name: str, body: dict[str, Any]) -> tuple[int, Any]:
         if self.after is not None:

@@ -62,7 +62,7 @@ def _fill_aws(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
 def _respond_as_kubernetes(method: str, path: str) -> Any:
     if path.endswith("/token"):
         claims = {"iat": int(time.time()), "exp": int(time.time()) + 3600}
-        return {"status": {"token": jwt.encode(claims, one_key(), "RS256")}}
+        return {"status": {"token": jwt.encode(claims, jwt.Key.load(one_key(), "RS256"))}}
     return {"metadata": {"name": "created"}}
 
 

@@ -159,7 +159,7 @@ class TestIdentity:
         def log_in(api: Api, subject: str) -> Any:
             now = int(time.time())
             claims = {"sub": subject, "groups": ["CONTRACTORS"], "aud": "a", "iat": now, "exp": now + 600}
-            body = {"role": "r", "jwt": jwt.encode(claims, held["jwt_key"], "ES256")}
+            body = {"role": "r", "jwt": jwt.encode(claims, jwt.Key.load(held["jwt_key"], "ES256"))}
             return api.request("POST", "auth/staff-jwt/login", body, token="")
 
         for api in (vault, cluster):

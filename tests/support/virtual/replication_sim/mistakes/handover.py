@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from support.virtual.replication_sim.checks import check_keys
 from support.virtual.replication_sim.cluster import Cluster
@@ -19,8 +18,6 @@ from support.virtual.replication_sim.world import BaseWorld, api_path, describe
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.key_sender import DELIVER_CALL, OFFER_CALL
 from holdfast.proto.errors import FailedPrecondition, NotFound, OutcomeUnknown, ShareRejected, Unavailable
-
-T = TypeVar("T")
 
 _NODES = ("london-1", "london-2", "london-3")
 _ATTEMPTS = 30
@@ -126,7 +123,7 @@ async def _recover(world: HandoverWorld) -> None:
         await check_keys(cluster)
 
 
-async def _retry(world: HandoverWorld, action: Callable[[], Awaitable[T]]) -> T:
+async def _retry[T](world: HandoverWorld, action: Callable[[], Awaitable[T]]) -> T:
     """Unseal each sealed node and try an action, until that works."""
     for _ in range(_ATTEMPTS):
         try:

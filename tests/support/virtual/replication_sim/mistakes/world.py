@@ -87,7 +87,7 @@ class MistakesWorld(BaseWorld):
             cluster.shares += [share for share in command.upload.shares if share not in cluster.shares]
         try:
             response = await self.console.send(command)
-        except (OutcomeUnknown, asyncio.CancelledError):
+        except OutcomeUnknown, asyncio.CancelledError:
             self._record_consent(command, before)
             raise
         self._record_consent(command, before)

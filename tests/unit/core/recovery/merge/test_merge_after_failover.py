@@ -37,7 +37,7 @@ async def rotate_and_encrypt(node: CoreNode) -> str:
 async def decrypts(node: CoreNode, ciphertext: str, name: str = "x") -> bool:
     try:
         return (await node.ask("update", f"transit/decrypt/{name}", {"ciphertext": ciphertext}))["plaintext"] == TEXT
-    except (FailedPrecondition, InvalidArgument):
+    except FailedPrecondition, InvalidArgument:
         return False
 
 

@@ -190,7 +190,7 @@ async def stored_secrets(node: CoreNode) -> set[bytes]:
         record = await txn.get(f"shared/{path}")
         try:
             found.update(long_values(record if path.endswith("/salt") else msgspec.msgpack.decode(record)))
-        except (msgspec.DecodeError, ValueError):
+        except msgspec.DecodeError, ValueError:
             found.update(long_values(record))
     return found
 
