@@ -118,11 +118,7 @@ def _to_utf16le(value: object) -> bytes:
     return to_text(value).encode("utf-16-le")
 
 
-_FUNCTIONS: Mapping[str, Function] = {
-    **TEXT_FUNCTIONS,
-    "eq": _equals_as_text,
-    "utf16le": _to_utf16le,
-}
+_FUNCTIONS: Mapping[str, Function] = dict(TEXT_FUNCTIONS, eq=_equals_as_text, utf16le=_to_utf16le)
 
 
 def _reject(what: str) -> NoReturn:
