@@ -218,7 +218,9 @@ def observe_bodies(api):
 
 
 def observe_enterprise_calls(api):
-    return [(name, "not support" in error) for name, error in api("GET", "s/enterprise")["data"].items()]
+    """Return which calls are rejected as unsupported. Vault 1.21 lacks the SDK's method for registering a rotation."""
+    errors = api("GET", "s/enterprise")["data"]
+    return [(name, "not support" in error or "unknown method" in error) for name, error in errors.items()]
 
 
 @pytest.fixture(scope="module")
