@@ -98,7 +98,7 @@ def find_imported_names(
 
 
 def _derive_names(certificate: x509.Certificate) -> dict[str, tuple[str, ...]]:
-    sans = _find_extension(certificate, x509.SubjectAlternativeName) or x509.SubjectAlternativeName(())
+    sans = x509.GeneralNames(_find_extension(certificate, x509.SubjectAlternativeName) or ())
     others = []
     for other in sans.get_values_for_type(x509.OtherName):
         with contextlib.suppress(InvalidArgument):  # a policy can only express strings
