@@ -56,8 +56,7 @@ func same(found, wanted any) {
 }
 
 func refused(err error, status int) {
-	var answer *api.ResponseError
-	if !errors.As(err, &answer) || answer.StatusCode != status {
+	if response, ok := errors.AsType[*api.ResponseError](err); !ok || response.StatusCode != status {
 		log.Output(2, fmt.Sprintf("wanted status %d, found %v", status, err))
 		os.Exit(1)
 	}

@@ -20,7 +20,7 @@ import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLContext;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.vault.authentication.*;
-import org.springframework.vault.client.VaultClients;
+import org.springframework.vault.client.VaultClient;
 import org.springframework.vault.client.VaultEndpoint;
 import org.springframework.vault.core.VaultKeyValueOperationsSupport.KeyValueBackend;
 import org.springframework.vault.core.VaultTemplate;
@@ -41,7 +41,7 @@ public class Clients {
         } catch (Exception error) {
             outcome = "error\t" + error;
         }
-        System.out.println(name + "\t" + outcome.replace('\n', ' '));
+        IO.println(name + "\t" + outcome.replace('\n', ' '));
     }
 
     static void run(String name, Action action) {
@@ -52,20 +52,19 @@ public class Clients {
     }
 
     /** The arguments are an address and a root token for each server. An empty line follows each server's calls. */
-    public static void main(String[] arguments) throws Exception {
+    static void main(String[] arguments) throws Exception {
         SSLContext.setDefault(tls().getSslContext());
         for (int index = 0; index < arguments.length; index += 2) {
             spring(arguments[index], arguments[index + 1]);
             driver(arguments[index], arguments[index + 1]);
-            System.out.println();
+            IO.println();
         }
     }
 
     static void spring(String address, String root) {
         var endpoint = VaultEndpoint.from(URI.create(address));
-        var http = new JdkClientHttpRequestFactory();
-        var rest = VaultClients.createRestTemplate(endpoint, http);
-        var vault = new VaultTemplate(endpoint, http, new SimpleSessionManager(new TokenAuthentication(root)));
+        var client = VaultClient.builder().endpoint(endpoint).requestFactory(new JdkClientHttpRequestFactory()).build();
+        var vault = new VaultTemplate(client, new SimpleSessionManager(new TokenAuthentication(root)));
 
         var sys = vault.opsForSys();
         call("spring.health", () -> sys.health().isSealed());
@@ -121,7 +120,7 @@ public class Clients {
         var tokens = vault.opsForToken();
         var request = VaultTokenRequest.builder().withPolicy("typed").ttl(Duration.ofHours(1)).renewable().build();
         call("spring.token.renew", () -> tokens.renew(tokens.create(request).getToken()).getAuth().get("policies"));
-        call("spring.token.lookupSelf", () -> ((LoginToken) new LoginTokenAdapter(new TokenAuthentication(tokens.create(request).getToken()), rest).login()).isRenewable());
+        call("spring.token.lookupSelf", () -> ((LoginToken) new LoginTokenAdapter(new TokenAuthentication(tokens.create(request).getToken()), client).login()).isRenewable());
         run("spring.token.revoke", () -> tokens.revoke(tokens.createOrphan(request).getToken()));
         var wrapping = vault.opsForWrapping();
         call("spring.wrapping", () -> {
@@ -133,20 +132,16 @@ public class Clients {
         var pull = AppRoleAuthenticationOptions.builder().appRole("web")
                 .roleId(AppRoleAuthenticationOptions.RoleId.pull(VaultToken.of(root)))
                 .secretId(AppRoleAuthenticationOptions.SecretId.pull(VaultToken.of(root)));
-        call("spring.approle.login", () -> ((LoginToken) new AppRoleAuthentication(pull.build(), rest).login()).getType());
+        call("spring.approle.login", () -> ((LoginToken) new AppRoleAuthentication(pull.build(), client).login()).getType());
         run("spring.userpass.user", () -> vault.write("auth/userpass/users/ada", Map.of("password", "long-password", "token_policies", "typed")));
         var user = UsernamePasswordAuthenticationOptions.builder().username("ada").password("long-password").build();
-        call("spring.userpass.login", () -> ((LoginToken) new UsernamePasswordAuthentication(user, rest).login()).isRenewable());
+        call("spring.userpass.login", () -> ((LoginToken) new UsernamePasswordAuthentication(user, client).login()).isRenewable());
         for (var endpoints : UnwrappingEndpoints.values()) {
             call("spring.cubbyhole." + endpoints, () -> {
-                var wrapped = vault.doWithSession(session -> {
-                    var headers = new org.springframework.http.HttpHeaders();
-                    headers.add("X-Vault-Wrap-TTL", "1h");
-                    var body = new org.springframework.http.HttpEntity<>(Map.of("policies", List.of("typed")), headers);
-                    return session.postForObject("auth/token/create", body, VaultResponse.class).getWrapInfo().get("token");
-                });
-                var options = CubbyholeAuthenticationOptions.builder().initialToken(VaultToken.of(wrapped)).unwrappingEndpoints(endpoints).wrapped();
-                return ((LoginToken) new CubbyholeAuthentication(options.build(), rest).login()).isRenewable();
+                var creation = client.post().path("auth/token/create").token(VaultToken.of(root)).body(Map.of("policies", List.of("typed")));
+                var wrapped = creation.retrieve().wrap(Duration.ofHours(1)).getToken();
+                var options = CubbyholeAuthenticationOptions.builder().initialToken(wrapped).unwrappingEndpoints(endpoints).wrapped();
+                return ((LoginToken) new CubbyholeAuthentication(options.build(), client).login()).isRenewable();
             });
         }
     }
@@ -195,8 +190,8 @@ public class Clients {
             return vault.auth().loginByAppRole("web", secretId).getAuthPolicies();
         });
 
-        Callable<String> wrap = () -> vault.sys().wrapping().wrap(new JsonObject().add("key", "value"), 3600).getToken();
-        call("driver.wrapping.lookupOwn", () -> connect(address, wrap.call(), 1).sys().wrapping().lookupWrap().getData().get("creation_ttl"));
+        Callable<char[]> wrap = () -> vault.sys().wrapping().wrap(new JsonObject().add("key", "value"), 3600).getToken();
+        call("driver.wrapping.lookupOwn", () -> connect(address, new String(wrap.call()), 1).sys().wrapping().lookupWrap().getData().get("creation_ttl"));
         call("driver.wrapping.lookup", () -> vault.sys().wrapping().lookupWrap(wrap.call(), false).getData().get("creation_path"));
         call("driver.wrapping.unwrap", () -> vault.sys().wrapping().unwrap(wrap.call(), false).getData());
     }

@@ -10,7 +10,7 @@ import java.util.concurrent.ExecutionException;
 public class Reads {
   static final String READS = "(read|list|lookup|status|backendStatus|info|generateCode|generate.*Credentials).*";
 
-  public static void main(String[] addresses) throws Exception {
+  static void main(String[] addresses) throws Exception {
     for (var address : addresses) {
       var executor = new JDKVaultHttpClient(HttpClient.newHttpClient());
       var client = VaultClient.builder().baseUrl(address).executor(executor).userPass("app", "password").build();
@@ -25,7 +25,7 @@ public class Reads {
         }
       }
       var secret = client.secrets().kv2().readSecret("app").toCompletableFuture().get();
-      System.out.println(address + "\tpassword\t" + secret.getData().get("password"));
+      IO.println(address + "\tpassword\t" + secret.getData().get("password"));
     }
   }
 
@@ -42,6 +42,6 @@ public class Reads {
     } catch (ExecutionException error) {
       outcome = (error.getCause() + " " + error.getCause().getCause()).replaceAll("\\s+", " ");
     }
-    System.out.println(prefix + "." + method.getName() + "/" + types.size() + "\t" + outcome);
+    IO.println(prefix + "." + method.getName() + "/" + types.size() + "\t" + outcome);
   }
 }

@@ -6,18 +6,18 @@ import org.springframework.vault.core.VaultOperations;
 /** Uses the properties that application.yaml imports. */
 @EnableAutoConfiguration
 public class Shop {
-  public static void main(String[] arguments) throws Exception {
+  static void main(String[] arguments) throws Exception {
     try (var context = SpringApplication.run(Shop.class, arguments)) {
       var properties = context.getEnvironment();
       var transit = context.getBean(VaultOperations.class).opsForTransit();
       var ciphertext = transit.encrypt("shop", properties.getRequiredProperty("shop.password"));
-      System.out.println("decrypted " + transit.decrypt("shop", ciphertext));
+      IO.println("decrypted " + transit.decrypt("shop", ciphertext));
 
       try (var connection = DriverManager.getConnection(
           properties.getRequiredProperty("spring.datasource.url"),
           properties.getRequiredProperty("spring.datasource.username"),
           properties.getRequiredProperty("spring.datasource.password"))) {
-        System.out.println("connected as " + connection.getMetaData().getUserName());
+        IO.println("connected as " + connection.getMetaData().getUserName());
       }
     }
   }
