@@ -36,7 +36,7 @@ go/build/example: go/gen/.done $(wildcard go/*.go)
 # Maven has no lock file, so every download must be listed in SHA256SUMS.
 java/build/lib/.done: java/pom.xml java/SHA256SUMS
 	rm -rf $(@D)
-	cd java && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+	cd java && mvn -q -B enforcer:enforce dependency:copy-dependencies \
 	  -Dplatform=$(MAVEN_PLATFORM) -Dmdep.stripVersion -DoutputDirectory=build/lib -DmarkersDirectory=build
 	cd $(@D) && shasum -a 256 * > ../SHA256SUMS
 	@! grep -vxFf java/SHA256SUMS java/build/SHA256SUMS || \
@@ -46,7 +46,7 @@ java/build/lib/.done: java/pom.xml java/SHA256SUMS
 	touch $@
 
 java/build/classes/Example.class: java/gen/.done $(wildcard java/*.java)
-	cd java && javac -encoding UTF-8 -cp 'build/lib/*' -d build/classes *.java gen/holdfast/v1/*.java
+	cd java && javac --release 25 -cp 'build/lib/*' -d build/classes *.java gen/holdfast/v1/*.java
 
 node/node_modules/.package-lock.json: node/package-lock.json
 	cd node && npm ci --silent

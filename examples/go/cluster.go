@@ -36,7 +36,7 @@ func connect(addresses, caFile string) (*grpc.ClientConn, error) {
 		return nil, err
 	}
 	var state resolver.State
-	for _, address := range strings.Split(strings.ReplaceAll(addresses, "https://", ""), ",") {
+	for address := range strings.SplitSeq(strings.ReplaceAll(addresses, "https://", ""), ",") {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: address, ServerName: address})
 	}
 	nodes := manual.NewBuilderWithScheme("holdfast")

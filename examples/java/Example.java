@@ -10,10 +10,8 @@ import holdfast.v1.PutRequest;
 import holdfast.v1.WatchRequest;
 import io.grpc.Channel;
 import io.grpc.StatusRuntimeException;
-import java.nio.charset.StandardCharsets;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Scanner;
 import java.util.concurrent.Callable;
 
 /** Writes each line of standard input to a secret, reads it back, and watches the secret. */
@@ -36,7 +34,7 @@ public final class Example {
     this.path = path;
   }
 
-  public static void main(String[] args) throws Exception {
+  static void main(String[] args) throws Exception {
     if (args.length != 1) {
       throw new IllegalArgumentException("usage: Example PATH");
     }
@@ -44,10 +42,9 @@ public final class Example {
     example.logIn();
     runInBackground(example::renewToken);
     runInBackground(example::watch);
-    var lines = new Scanner(System.in, StandardCharsets.UTF_8);
-    while (lines.hasNextLine()) {
-      System.out.println("wrote version " + example.write(lines.nextLine()));
-      System.out.println("read version " + example.read());
+    for (var line = IO.readln(); line != null; line = IO.readln()) {
+      IO.println("wrote version " + example.write(line));
+      IO.println("read version " + example.read());
     }
   }
 
@@ -64,14 +61,14 @@ public final class Example {
   private void logIn() throws InterruptedException {
     var credentials = Map.of("role_id", requireEnv("ROLE_ID"), "secret_id", requireEnv("SECRET_ID"));
     auth = requestAuth("", "auth/approle/login", credentials);
-    System.out.println("logged in");
+    IO.println("logged in");
   }
 
   private Void renewToken() throws InterruptedException {
     while (true) {
       Thread.sleep(auth.ttlS() * 1000 / 2);
       var renewed = requestAuth(auth.token(), "auth/token/renew-self", Map.of());
-      System.out.println("renewed the token");
+      IO.println("renewed the token");
       if (renewed.ttlS() < auth.ttlS()) { // The token is approaching its maximum TTL.
         logIn();
       }
@@ -100,9 +97,9 @@ public final class Example {
         while (events.hasNext()) {
           var event = events.next();
           if (event.hasStanding() && revision == 0) {
-            System.out.println("watch started at version " + read());
+            IO.println("watch started at version " + read());
           } else if (event.hasChange() || event.hasResynchronize()) {
-            System.out.println("watch reloaded version " + read());
+            IO.println("watch reloaded version " + read());
           }
           revision = event.getRevision();
         }
@@ -116,7 +113,7 @@ public final class Example {
   }
 
   private static void runInBackground(Callable<Void> task) {
-    var thread = new Thread(() -> {
+    Thread.startVirtualThread(() -> {
       try {
         task.call();
       } catch (Exception error) {
@@ -124,8 +121,6 @@ public final class Example {
         System.exit(1);
       }
     });
-    thread.setDaemon(true);
-    thread.start();
   }
 
   private static String requireEnv(String name) {

@@ -6,10 +6,23 @@
   <artifactId>holdfast-example</artifactId>
   <version>0</version>
   <properties>
-    <grpc.version>1.76.0</grpc.version>
-    <protobuf.version>3.25.8</protobuf.version>
+    <maven.compiler.release>25</maven.compiler.release>
+    <grpc.version>1.86.0</grpc.version>
+    <protobuf.version>4.37.1</protobuf.version>
     <platform>linux-x86_64</platform>
   </properties>
+  <!-- The protobuf runtime must be at least as new as protoc, and gRPC depends on an older one. -->
+  <dependencyManagement>
+    <dependencies>
+      <dependency>
+        <groupId>com.google.protobuf</groupId>
+        <artifactId>protobuf-bom</artifactId>
+        <version>${protobuf.version}</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+    </dependencies>
+  </dependencyManagement>
   <dependencies>
     <dependency>
       <groupId>io.grpc</groupId>
@@ -47,4 +60,22 @@
       <classifier>${platform}</classifier>
     </dependency>
   </dependencies>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <configuration>
+          <rules>
+            <requireJavaVersion><version>${maven.compiler.release}</version></requireJavaVersion>
+            <requireMavenVersion><version>3.10</version></requireMavenVersion>
+          </rules>
+        </configuration>
+      </plugin>
+    </plugins>
+  </build>
 </project>

@@ -1,7 +1,9 @@
 // Connects to a cluster and retries calls.
 import { randomBytes, randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { checkServerIdentity } from "node:tls";
 
 import { CallOptions, credentials, Metadata, ServiceError, status } from "@grpc/grpc-js";
 
@@ -21,17 +23,8 @@ export class Cluster {
   private index: number;
 
   constructor(addresses: string, caFile: string) {
-    const tls = credentials.createSsl(readFileSync(caFile));
-    const options = {
-      "grpc.service_config": readFileSync("service-config.json", "utf8"),
-      "grpc.service_config_disable_resolution": 1,
-      "grpc.keepalive_time_ms": 20_000,
-      "grpc.keepalive_timeout_ms": 5_000,
-    };
-    this.nodes = addresses.replaceAll("https://", "").split(",").map((address) => ({
-      kv: new KvServiceClient(address, tls, options),
-      logical: new LogicalServiceClient(address, tls, options),
-    }));
+    const ca = readFileSync(caFile);
+    this.nodes = addresses.replaceAll("https://", "").split(",").map((address) => connect(address, ca));
     this.index = randomInt(this.nodes.length);
   }
 
@@ -72,6 +65,24 @@ export class Cluster {
       ageMs = Math.max(1, Date.now() - startMs);
     }
   }
+}
+
+function connect(address: string, ca: Buffer): Node {
+  const host = address.slice(0, address.lastIndexOf(":")).replace(/^\[|\]$/g, "");
+  // grpc-js sends the host as the TLS server name, where Node.js rejects an IP address. For such a host, send a
+  // placeholder. The certificate is always verified against the real host.
+  const serverName = isIP(host) ? "holdfast.invalid" : host;
+  const tls = credentials.createSsl(ca, null, null, {
+    checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+  });
+  const options = {
+    "grpc.ssl_target_name_override": serverName,
+    "grpc.service_config": readFileSync("service-config.json", "utf8"),
+    "grpc.service_config_disable_resolution": 1,
+    "grpc.keepalive_time_ms": 20_000,
+    "grpc.keepalive_timeout_ms": 5_000,
+  };
+  return { kv: new KvServiceClient(address, tls, options), logical: new LogicalServiceClient(address, tls, options) };
 }
 
 export function isRetryable(error: unknown): boolean {
