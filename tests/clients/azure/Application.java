@@ -10,7 +10,7 @@ import java.util.Scanner;
 
 /** An application of Azure's Java SDKs. See tests/support/clients/azure_applications.py for its input and output. */
 public class Application {
-    public static void main(String[] arguments) {
+    static void main(String[] arguments) {
         var output = System.out;
         System.setOut(System.err); // the SDKs log to standard output
         Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
