@@ -3,7 +3,7 @@
 import builtins
 import symtable
 
-_PREDEFINED = {*dir(builtins), "__file__"}
+_PREDEFINED = {*dir(builtins), "__file__", "__conditional_annotations__"}
 
 
 def undefined_names(source: str) -> set[str]:

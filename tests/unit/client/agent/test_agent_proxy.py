@@ -34,6 +34,7 @@ from holdfast.client.config import ClientConfig
 from holdfast.client.local.node import free_ports
 from holdfast.client.local_errors import LocalError
 from holdfast.common.clock import elapsed_s
+from holdfast.common.tls import client_context
 
 JSON = (("Content-Type", "application/json"),)
 
@@ -457,7 +458,7 @@ def test_truncated_stream_is_incomplete_for_the_client(
 def test_stream_without_framing_ends_with_a_tls_close_alert_if_it_is_complete(node: Node, tmp_path: Path) -> None:
     node.responses = [ProxyResponse(200, (), iter([b"whole"]))]
     host, _, port = node.address.rpartition(":")
-    context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+    context = client_context(cafile=tmp_path / "ca.pem")
     context.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
     with context.wrap_socket(
         socket.create_connection((host, int(port)), timeout=30), server_hostname=host, suppress_ragged_eofs=False
@@ -611,7 +612,7 @@ def test_listener_requires_client_certificates_and_reloads_its_own(tmp_path: Pat
     listener = Listener(ListenerSettings("127.0.0.1", 0, tls=tls), node.serve)
 
     def ask(*, shows: bool) -> str:
-        context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+        context = client_context(cafile=tmp_path / "ca.pem")
         if shows:
             context.load_cert_chain(tmp_path / "node.pem", tmp_path / "node.key")
         connection = http.client.HTTPSConnection("127.0.0.1", listener.port, context=context, timeout=30)

@@ -234,7 +234,10 @@ async def test_a_corrupt_tls_record_ends_only_its_own_connection(tmp_path: Path)
     def corrupt() -> bytes:
         with client_context().wrap_socket(socket.create_connection(("127.0.0.1", port.port), 30)) as link:
             socket.socket.sendall(link, struct.pack(">BHH", 23, 0x0303, 40) + bytes(40))
-            return link.recv(1)
+            try:
+                return link.recv(1)
+            except ConnectionResetError:
+                return b""
 
     async with listen(tmp_path) as port:
         assert await asyncio.to_thread(corrupt) == b""
