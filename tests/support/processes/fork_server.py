@@ -26,8 +26,6 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Any, Self
 
-from support.processes.pidfds import open_pidfd
-
 from holdfast.audit_devices.common import options as audit_options
 from holdfast.client.local import node as local_node
 from holdfast.cluster.peer.settings import PeerLimits
@@ -151,6 +149,8 @@ class ForkedNode(subprocess.Popen[bytes]):
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
+        from support.processes.pidfds import open_pidfd  # the server runs this file as a script, without `support`
+
         deadline = None if timeout is None else time.monotonic() + timeout
         pidfd = open_pidfd(self.pid) if self.returncode is None else None
         try:
