@@ -149,7 +149,8 @@ class Hosts:
             print(self._token(), file=clients.stdin, flush=True)
             assert clients.stdout.readline() == "working\n"
             yield
-            assert json.loads(clients.communicate()[0]) == {"failures": [], "lost": []}
+            report = json.loads(clients.communicate()[0])
+            assert report == {"failures": [], "lost": []}, report
 
     def _token(self) -> str:
         return self.run("echo $HOLDFAST_TOKEN")
