@@ -76,7 +76,7 @@ def test_all_missing_tools_are_named_with_their_packages(checkout: Path) -> None
     assert "micromamba is not in PATH" in error
     assert "Go is not in PATH" in error
     assert f"python{PYTHON_VERSION} is missing" in error
-    assert {"buildah", "debootstrap"} <= set(error.partition("apt-get install")[2].split())
+    assert {"buildah", "make"} <= set(error.partition("apt-get install")[2].split())
     assert not (checkout / "dist").exists()
 
 
