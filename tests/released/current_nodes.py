@@ -1,11 +1,17 @@
 """A pytest plugin for a release's own tests: they keep the release's client, but start nodes of the current build."""
 
+import ctypes
 import os
 import sys
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+
+_PIDFD_OPEN = 434
+
+if not hasattr(os, "pidfd_open"):  # the release's test helpers need it, and conda-forge's Python lacks it
+    os.pidfd_open = lambda pid: ctypes.CDLL(None).syscall(_PIDFD_OPEN, pid, 0)
 
 
 @pytest.fixture(scope="session", autouse=True)
