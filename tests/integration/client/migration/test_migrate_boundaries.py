@@ -21,6 +21,7 @@ from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX, DISPLAY_NAME_BYTES_MAX
+from holdfast.common.tls import client_context
 
 pytestmark = pytest.mark.slow
 
@@ -169,6 +170,8 @@ def logs_in(imported: Imported, url: str, login: Login) -> bool:
     file.write_text("".join(login.client.chain) + login.client.key_pem)
     with requests.Session() as http:
         http.trust_env = False
+        adapter = http.get_adapter(url)
+        adapter.init_poolmanager(1, 1, ssl_context=client_context())  # Python's default rejects the test's loose CA
         options = {"cert": str(file), "verify": str(imported.ca_file), "timeout": 60}
         return http.post(f"{url}/v1/auth/cert/login", json={"name": login.role}, **options).ok
 
