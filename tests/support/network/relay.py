@@ -16,7 +16,7 @@ class RecordingRelay:
         self.target_port = target_port
         self._listener = listener or socket.create_server(("127.0.0.1", 0))
         self.port: int = self._listener.getsockname()[1]
-        self._file = recording.open("ab")
+        self._file = recording.open("ab", buffering=0)
         self._lock = threading.Lock()
         self._sockets: list[socket.socket] = []
         self._threads = [threading.Thread(target=self._accept, daemon=True)]
