@@ -89,7 +89,7 @@ class DatabaseUser:
     password: str
 
     @classmethod
-    def parse(cls, output: str) -> "DatabaseUser":
+    def parse(cls, output: str) -> DatabaseUser:
         return cls(*(re.search(rf"^{key} +(\S+)$", output, re.MULTILINE)[1] for key in ("username", "password")))
 
     def connect(self, database: Postgres) -> psycopg.Connection:
