@@ -91,11 +91,10 @@ $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 	@EDITABLE=1 $(INSTALL) $(VENV) run . server,databases
 	@touch $@
 
-$(VENV)/.dev: requirements/build.txt requirements/dev.txt requirements/released.txt pyproject.toml
+$(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
 	@echo "installing Holdfast and the development tools into $(VENV) (a few minutes the first time)"
 	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the package name in release 0.1.0
 	@EDITABLE=1 PIP_COMPILE=false $(INSTALL) $(VENV) dev . $(NODE_EXTRAS),chaos,bench,dev
-	@$(PIP) install --require-hashes --no-deps --upgrade --target $(VENV)/released-libraries -r requirements/released.txt
 	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true # on all cores, unlike pip
 	@touch $(VENV)/.run $@ # dev.txt contains run.txt
 
@@ -134,7 +133,6 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (UPG
 	@$(COMPILE) -o requirements/build.txt requirements/build.in
 	@$(COMPILE) -o requirements/proto.txt -c requirements/build.txt requirements/proto.in
 	@$(COMPILE) -o requirements/docs.txt -c requirements/build.txt requirements/docs.in
-	@$(COMPILE) -o requirements/released.txt requirements/released.in
 	@$(COMPILE) -o requirements/run.txt --extra server,databases pyproject.toml
 	@$(COMPILE) -o requirements/dev.txt -c requirements/run.txt --all-extras pyproject.toml
 	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml

@@ -73,3 +73,12 @@ def _temporary_file(path: Path, content: bytes, mode: int | None) -> Iterator[Pa
         yield temporary
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def exists(path: Path) -> bool:
+    """Return whether a file exists. Raises OSError if that is unknown, where `Path.exists` would return False."""
+    try:
+        path.stat()
+    except FileNotFoundError, NotADirectoryError, ValueError:  # ValueError: a name with a NUL
+        return False
+    return True

@@ -16,7 +16,7 @@ import os
 from pathlib import Path
 from typing import BinaryIO
 
-from holdfast.common.files import replace_file, sync_directory
+from holdfast.common.files import exists, replace_file, sync_directory
 from holdfast.proto.errors import Corruption, FailedPrecondition, StorageFailed
 
 MARK = "holdfast-store"
@@ -74,11 +74,11 @@ class DirectoryIdentity:
 
 
 def _make(path: Path) -> None:
-    missing = [folder for folder in (path, *path.parents) if not folder.exists()]
+    missing = [folder for folder in (path, *path.parents) if not exists(folder)]
     for folder in reversed(missing):
         folder.mkdir(mode=0o700)
         sync_directory(folder.parent)
-    if not (path / MARK).exists():
+    if not exists(path / MARK):
         if _holds_database(path):
             raise FailedPrecondition(
                 f"the directory {path} holds a database that is not Holdfast's: choose another directory"
@@ -102,7 +102,7 @@ def _check(path: Path) -> bool:
         )
     held = _holds_database(path)
     _check_encoding(path)
-    if held and not (path / "CURRENT").exists():
+    if held and not exists(path / "CURRENT"):
         raise Corruption(
             f"the store in {path} lost its file CURRENT: move the directory aside and rebuild this node from its peers"
         )
@@ -119,7 +119,7 @@ def _holds_database(path: Path) -> bool:
 
 def _check_encoding(path: Path) -> None:
     config = path / _CONFIG
-    if not config.exists():
+    if not exists(config):
         return
     try:
         raw_mode = json.loads(config.read_bytes())["raw_mode"]

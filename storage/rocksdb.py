@@ -43,7 +43,7 @@ from rocksdict import (
     WriteBatch,
 )
 
-from holdfast.common.files import sync_directory
+from holdfast.common.files import exists, sync_directory
 from holdfast.proto.errors import Corruption, FailedPrecondition, HoldfastError, StorageFailed
 from holdfast.storage import folder, wal
 from holdfast.storage.store import check_key, check_write
@@ -209,7 +209,7 @@ class RocksStore:
         target = Path(path)
         building = target.with_name(target.name + ".building")
         try:
-            if target.exists():
+            if exists(target):
                 raise FileExistsError(f"the checkpoint directory {target} already exists")
             shutil.rmtree(building, ignore_errors=True)  # left by an interrupted attempt
             Checkpoint(self._database).create_checkpoint(str(building))

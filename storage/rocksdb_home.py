@@ -19,7 +19,7 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from holdfast.common.files import sync_directory
+from holdfast.common.files import exists, sync_directory
 from holdfast.proto.errors import NoSpace, StorageFailed
 from holdfast.storage.home import Files, Reception, digest_of_names
 from holdfast.storage.rocksdb import RocksStore
@@ -48,7 +48,7 @@ class RocksHome:
         """
         try:
             replaced = _beside(path, _REPLACED)
-            if not path.exists() and replaced.exists():
+            if not exists(path) and exists(replaced):
                 replaced.rename(path)
                 sync_directory(path.parent)
             for suffix in _ORPHANS:
@@ -223,7 +223,7 @@ def _beside(path: Path, suffix: str) -> Path:
 
 
 def _remove(path: Path) -> None:
-    if path.exists():
+    if exists(path):
         shutil.rmtree(path)
 
 

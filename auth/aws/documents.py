@@ -6,7 +6,6 @@ import base64
 import functools
 import json
 import re
-import warnings
 from collections.abc import Mapping, Sequence
 from importlib import resources
 from typing import Any
@@ -19,9 +18,6 @@ from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 
 from holdfast.auth.aws import signed_message
 from holdfast.auth.common.rejections import LoginRejected
-
-# AWS still signs some identity documents with DSA.
-warnings.filterwarnings("ignore", "DSA is deprecated")
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):

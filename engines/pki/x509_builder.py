@@ -394,15 +394,14 @@ def name_of(subject: Subject) -> x509.Name:
         if not value:
             continue
         if attribute == "domain_components":  # ordered; a DN's string form begins with its last attribute
-            oid = SUBJECT_ATTRIBUTES[attribute]
-            parts += [[x509.NameAttribute(oid, item, _default_type(attribute, item))] for item in reversed(value)]
+            parts += [[x509.NameAttribute(SUBJECT_ATTRIBUTES[attribute], item)] for item in reversed(value)]
             continue
         values = [value] if isinstance(value, str) else dict.fromkeys(value)
         attributes = [
             x509.NameAttribute(
                 SUBJECT_ATTRIBUTES[attribute],
                 item,
-                _string_type(item) if subject.order == VAULT_ORDER else _default_type(attribute, item),
+                _string_type(item) if subject.order == VAULT_ORDER else None,
                 _validate=subject.check_lengths,
             )
             for item in values
@@ -424,11 +423,6 @@ def subject_of(plan: CertificateTemplate) -> x509.Name:
         else item
         for item in name
     )
-
-
-def _default_type(attribute: str, text: str) -> _ASN1Type | None:
-    """Return None for the attribute's usual type. That of these two, IA5String, holds only ASCII."""
-    return _ASN1Type.UTF8String if attribute in ("domain_components", "email") and not text.isascii() else None
 
 
 def _string_type(text: str) -> _ASN1Type:
@@ -461,8 +455,6 @@ def copy_extensions(
 
 def with_other_names(plan: CertificateTemplate, others: tuple[tuple[str, str], ...]) -> CertificateTemplate:
     """Add other names to the alternative names that a template has copied from a CSR."""
-    if not others:
-        return plan
     names = msgspec.structs.replace(plan.names, others=(*others, *plan.names.others))
     added = encode_extension(x509.SubjectAlternativeName(list(_general_names(names))), critical=False)
     kept = (extension for extension in plan.extensions if extension[0] != added[0])

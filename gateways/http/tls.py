@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import math
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -81,7 +80,6 @@ class Context:
         """
         if now >= self._rotate_at:
             self._tickets = _configure(self._settings)
-            _add_placeholder_certificate(self._tickets)
             self._rotate_at = now + TICKET_KEY_LIFETIME_S
             self._tickets.set_timeout(TICKET_KEY_LIFETIME_S)
             self._tickets.set_tlsext_servername_callback(partial(_on_client_hello, self._identity))
@@ -110,13 +108,6 @@ def _configure(settings: ListenerSettings) -> SSL.Context:
     if not settings.tls_disable_client_certs and not settings.tls_require_and_verify_client_cert:
         context.set_verify(SSL.VERIFY_PEER, _accept_certificate)  # OpenSSL still verifies that the client has the key
     return context
-
-
-def _add_placeholder_certificate(context: SSL.Context) -> None:
-    """Add a certificate that is never sent. Without any, OpenSSL 4.1 rejects a client whose ticket it cannot read."""
-    key, name, moment = ed25519.Ed25519PrivateKey.generate(), x509.Name(()), datetime.fromtimestamp(0, UTC)
-    context.use_certificate(x509.CertificateBuilder(name, name, key.public_key(), 1, moment, moment).sign(key, None))
-    context.use_privatekey(key)
 
 
 def _on_client_hello(identity: SSL.Context, connection: SSL.Connection) -> None:

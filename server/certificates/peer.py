@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from holdfast.common.clock import is_ahead
-from holdfast.common.files import save_file
+from holdfast.common.files import exists, save_file
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.certificates import pki
 from holdfast.server.config import GENERATED_SECRET, ConfigError, NodeConfig
@@ -60,7 +60,7 @@ def is_generated(config: NodeConfig) -> bool:
 def check_secret(config: NodeConfig) -> None:
     """Check the cluster secret file, unless the node has yet to generate the file. Raises ConfigError."""
     path = Path(config.cluster.secret_file)
-    if not is_generated(config) or path.exists():
+    if not is_generated(config) or exists(path):
         read_secrets(path)
 
 
@@ -92,7 +92,7 @@ class PeerCertificate:
         self._now = now
         secret_file = Path(config.cluster.secret_file)
         try:
-            if is_generated(config) and not secret_file.exists():
+            if is_generated(config) and not exists(secret_file):
                 pki.write_new(secret_file, f"{secrets.token_urlsafe(32)}\n".encode(), mode=0o600)
             authorities = [derive_authority(secret) for secret in read_secrets(secret_file)]
             self._authority = authorities[0]

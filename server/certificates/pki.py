@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from holdfast.common.files import create_file, save_file
+from holdfast.common.files import create_file, exists, save_file
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 CA_DAYS = 3650
@@ -314,7 +314,7 @@ def _files(directory: Path, stem: str) -> IssuedFiles:
         raise FailedPrecondition(f"Other users can write in {directory}. Run `chmod 0700 {directory}` first.")
     files = IssuedFiles(directory / f"{stem}.crt", directory / f"{stem}.key")
     for path in (files.cert_file, files.key_file):
-        if path.exists():
+        if exists(path):
             raise AlreadyExists(f"{path} exists and is not overwritten. Move the certificate and its key away first.")
     return files
 

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from cryptography.x509.oid import NameOID
 
 from holdfast.common.file_copies import FileCopies
+from holdfast.common.files import exists
 from holdfast.server import plugins
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.certificates import peer as peer_certificates
@@ -132,12 +133,12 @@ def _read(files: TlsCopies, name: str, field: str) -> bytes:
 
 def _check_data_dir(folder: Path, field: str) -> None:
     """Check that the data folder is writable, or can be created."""
-    if folder.exists():
+    if exists(folder):
         if not folder.is_dir():
             raise ConfigError(f"{field}: {folder} is not a folder")
         if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
             raise ConfigError(f"{field}: {folder} is not writable by this user")
         return
-    parent = next(p for p in folder.parents if p.exists())
+    parent = next(p for p in folder.parents if exists(p))
     if not os.access(parent, os.W_OK | os.X_OK):
         raise ConfigError(f"{field}: {folder} does not exist and cannot be created in {parent}")

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from holdfast.common.files import exists
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.diagnose.locks import held_by_a_process
 from holdfast.server.process.setup import describe_ownership_repair, find_foreign_file
@@ -40,8 +41,8 @@ def check_data_folder(context: Context) -> Iterator[Finding]:
 def check_folder(folder: Path) -> Finding:
     """Check that the folder is writable and private to this user, or can be created."""
     check = "data_dir.folder"
-    if not folder.exists():
-        parent = next(path for path in folder.parents if path.exists())
+    if not exists(folder):
+        parent = next(path for path in folder.parents if exists(path))
         if not os.access(parent, os.W_OK | os.X_OK):
             return failed(
                 check,
@@ -140,7 +141,7 @@ def file_system(folder: Path) -> str:
     """Return the type of the folder's file system, or "unknown"."""
     mounts, path = Path("/proc/mounts"), str(folder.resolve())
     best, description = "", "unknown"
-    for line in mounts.read_text().splitlines() if mounts.exists() else ():
+    for line in mounts.read_text().splitlines() if exists(mounts) else ():
         _, point, kind = line.split()[:3]
         point = point.replace("\\040", " ")
         if (point == "/" or path == point or path.startswith(f"{point}/")) and len(point) >= len(best):

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from holdfast.common.files import exists
 from holdfast.server.config import NodeConfig, parse_address
 from holdfast.server.diagnose.locks import held_by_a_process
 from holdfast.server.diagnose.node_status import NodeStatus, ask
@@ -94,7 +95,7 @@ class Context:
     @cached_property
     def started_before(self) -> bool:
         """Whether a node has used the data folder. Before the first start, the peers may not be running either."""
-        return (self.data_dir / identity.FILE).exists()
+        return exists(self.data_dir / identity.FILE)
 
     @cached_property
     def advertised_status(self) -> NodeStatus:

@@ -11,6 +11,7 @@ from pathlib import Path
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, FrameDecoder
 from holdfast.cluster.peer.session import Opening
 from holdfast.cluster.peer.tls import Kind, PeerTls, load_contexts
+from holdfast.common.files import exists
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import binds, parse_address
@@ -83,7 +84,7 @@ def check_port(field: str, bind: str, *, running: bool) -> Finding:
 def check_peers(context: Context) -> Iterator[Finding]:
     """Check that each peer's ports respond, present a trusted certificate and accept this node's certificate."""
     config, tls = context.config, context.config.cluster.tls
-    if config.cluster.secret_file and not Path(tls.cert_file).exists():
+    if config.cluster.secret_file and not exists(Path(tls.cert_file)):
         yield warned("peer.tls", "the node has not issued its peer certificate yet", "start the node, and check again")
         return
     try:

@@ -14,6 +14,7 @@ import structlog
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.common.files import exists
 from holdfast.common.network.resolver import NODE_NAMES
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -143,7 +144,7 @@ class AutomaticJoin:
         try:
             async with self._asking:
                 reply = await self._ask_all()
-                if reply.unanswered and not (is_sole_founder or override.exists()):
+                if reply.unanswered and not (is_sole_founder or exists(override)):
                     raise Unavailable(
                         "this node does not start a cluster, because a node in cluster.retry_join did not answer and"
                         f" may already have one ({'; '.join(reply.unanswered)}). Start all nodes with the same cluster"

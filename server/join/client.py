@@ -26,6 +26,7 @@ from cryptography.x509.oid import NameOID
 from google.rpc import error_details_pb2  # type: ignore[import-untyped]
 from grpc_status import rpc_status
 
+from holdfast.common.files import exists
 from holdfast.common.network.connect import open_socket, tls_handshake
 from holdfast.common.network.libraries import grpc_target
 from holdfast.common.tls import describe_failure
@@ -93,7 +94,7 @@ def join(token: JoinToken, wanted: JoinSettings, *, say: Callable[[str], None]) 
     be invalid, WrongCluster, Unavailable if no address responds, or the cluster's error.
     """
     for path in (*wanted.files.values(), wanted.data_dir / "journal"):
-        if path.exists():
+        if exists(path):
             raise AlreadyExists(f"{path} exists: use an empty folder, or move the files of the earlier node away")
     parse(yaml.safe_dump(_node_settings(wanted, "holdfast")), wanted.config_file)
     wanted.folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -24,6 +24,7 @@ from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.recovery import Plan, Survivor
 from holdfast.cluster.raft.snapshot_install import reconcile
 from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.common.files import exists
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, Fatal, InvalidArgument
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
 from holdfast.server.config import parse_address
@@ -68,7 +69,7 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
     Raises FailedPrecondition if the folder is not a cluster member's, ConfigError if a node is running on it, and
     Corruption if it is damaged.
     """
-    if not (data_dir / "journal").is_dir() or not (data_dir / identity.FILE).is_file():
+    if not exists(data_dir / "journal") or not exists(data_dir / identity.FILE):
         raise FailedPrecondition(f"{data_dir} is not the data folder of a node (it lacks journal or {identity.FILE})")
     owner_uid = data_dir.stat().st_uid
     if owner_uid != os.geteuid():

@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
-from holdfast.common.files import sync_directory
+from holdfast.common.files import exists, sync_directory
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata
 
@@ -141,7 +141,7 @@ class FolderTarget:
 
     def stored(self, cluster_id: str) -> list[Stored]:
         try:
-            if not self._folder.exists():
+            if not exists(self._folder):
                 return []
             files = [file for file in self._folder.iterdir() if _NAME.fullmatch(file.name)]  # others come and go
             return newest_first([read_name(file.name, file.stat().st_size, cluster_id) for file in files])
@@ -150,13 +150,13 @@ class FolderTarget:
 
     def has_backups(self) -> bool:
         try:
-            return self._folder.exists() and any(file.suffix in BACKUP_SUFFIXES for file in self._folder.iterdir())
+            return exists(self._folder) and any(file.suffix in BACKUP_SUFFIXES for file in self._folder.iterdir())
         except OSError as error:
             raise self._failed(error) from error
 
     def check_writable(self) -> None:
         try:
-            nearest = next(path for path in (self._folder, *self._folder.parents) if path.exists())
+            nearest = next(path for path in (self._folder, *self._folder.parents) if exists(path))
             if nearest == self._folder:
                 os.scandir(nearest).close()
             with tempfile.TemporaryFile(dir=nearest, prefix=".holdfast-check-", buffering=0) as file:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from holdfast.common import sockaddr
 from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
+from holdfast.common.files import exists
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 from holdfast.proto.errors import InvalidArgument
@@ -250,7 +251,7 @@ class Block:
 
 def _exists(path: Path) -> bool:
     try:
-        return path.exists()
+        return exists(path)
     except OSError:  # the check before startup reports why the file cannot be read
         return False
 

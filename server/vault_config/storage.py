@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.files import exists
 from holdfast.common.insecure import is_loopback
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.certificates.pki import issued_by
@@ -99,7 +100,7 @@ def _read_data_dir(raft: Block, chosen: str) -> str:
 
 def _contains_vault_data(folder: Path) -> bool:
     try:
-        return (folder / "vault.db").exists() and not (folder / identity.FILE).exists()
+        return exists(folder / "vault.db") and not exists(folder / identity.FILE)
     except OSError:  # the check before startup reports an inaccessible folder
         return False
 

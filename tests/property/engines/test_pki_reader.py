@@ -10,7 +10,6 @@ from support.node.pki import WEB, parsed, pki
 
 from holdfast.core.plugin.helpers.crypto import asn1
 from holdfast.core.plugin.helpers.crypto.x509_normalization import normalize_csr
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import x509_builder
 from holdfast.engines.pki.encoding import pem
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -106,30 +105,3 @@ async def test_csr_that_is_costly_to_normalize_is_rejected():
     padded = sequence(asn1.join(asn1.SET) * 7000, *asn1.split(name))
     with pytest.raises(InvalidArgument, match="malformed"):
         await node.ask("update", "pki/sign/r", request(sign(sequence(version, padded, *rest))))
-
-
-def loose_certificate(subject=b"", extension=b""):
-    """Return a CA's certificate with one more attribute in its subject, or one more extension."""
-    *fields, name, key, extensions = asn1.split(asn1.split(FixedEncoder().ca())[0])
-    name = sequence(*asn1.split(name), subject and asn1.join(asn1.SET, subject))
-    extensions = asn1.join(0xA3, sequence(*asn1.split(asn1.split(extensions, 0xA3)[0]), extension))
-    return sign(sequence(*fields, name, key, extensions))
-
-
-@pytest.mark.parametrize(("tag", "text"), [(0x16, "jos\u00e9@example.com"), (0x12, "12-34")], ids=["IA5", "numeric"])
-def test_name_outside_the_alphabet_of_its_type_is_read(tag, text):
-    attribute = sequence(asn1.object_identifier("1.2.840.113549.1.9.1"), asn1.join(tag, text.encode()))
-    assert list(parse_certificate(loose_certificate(subject=attribute)).subject)[-1].value == text
-
-
-@pytest.mark.parametrize("oid", ["2.5.29.17", "2.5.29.18", "2.5.29.32", "2.5.29.37"])
-def test_critical_extension_with_an_empty_list_is_ignored(oid):
-    critical, empty = asn1.join(asn1.BOOLEAN, b"\xff"), asn1.join(asn1.OCTET_STRING, sequence())
-    der = loose_certificate(extension=sequence(asn1.object_identifier(oid), critical, empty))
-    assert list(parse_certificate(der).extensions) == list(parse_certificate(loose_certificate()).extensions)
-
-
-@pytest.mark.parametrize("order", [x509_builder.VAULT_ORDER, x509_builder.LEGACY_ORDER])
-def test_domain_component_outside_ascii_is_encoded(order):
-    name = x509_builder.name_of(x509_builder.Subject(domain_components=("m\u00fcnchen",), order=order))
-    assert name.public_bytes().endswith(asn1.join(asn1.UTF8_STRING, "m\u00fcnchen".encode()))

@@ -27,8 +27,6 @@ SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, 
 LAST_RELEASE = list(RELEASES)[-1]
 
 _SOURCES = Path(sys.prefix, "released-sources")
-_CRYPTOGRAPHY = Path(sys.prefix, "released-libraries/cryptography")
-"""The version that the releases require: see requirements/released.in."""
 
 
 def extract(name: str, folder: Path) -> Path:
@@ -50,9 +48,7 @@ def source_path(release: str) -> Path:
         if not directory.exists():
             _SOURCES.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=_SOURCES) as incomplete:
-                source = extract(archive.name, Path(incomplete, "source"))
-                (source / "src/cryptography").symlink_to(_CRYPTOGRAPHY)
-                source.rename(directory)
+                extract(archive.name, Path(incomplete, "source")).rename(directory)
     return directory / "src"
 
 

@@ -47,18 +47,12 @@ _ATTRIBUTES = 0xA0
 _KEY_IDENTIFIER = 0x80
 _DIRECTORY_NAME = 0xA4
 _X400_AND_EDI_NAMES = (0xA3, 0xA5)
-_NUMERIC_STRING = 0x12
 _PRINTABLE_STRING = 0x13
 _T61_STRING = 0x14
-_IA5_STRING = 0x16
 _UTC_TIME = 0x17
 _GENERALIZED_TIME = 0x18
 
-_ALPHABETS = {
-    _NUMERIC_STRING: re.compile(rb"[0-9 ]*"),
-    _PRINTABLE_STRING: re.compile(rb"[A-Za-z0-9 '()+,./:=?-]*"),
-    _IA5_STRING: re.compile(rb"[\x00-\x7f]*"),
-}
+_PRINTABLE = re.compile(rb"[A-Za-z0-9 '()+,./:=?-]*")
 _FALSE = join(BOOLEAN, b"\x00")
 _TRUE = join(BOOLEAN, b"\xff")
 _ZERO = join(INTEGER, b"\x00")
@@ -67,15 +61,7 @@ _ZERO_MINIMUM = b"\x80\x01\x00"
 
 _EXTENSION_REQUEST = object_identifier("1.2.840.113549.1.9.14")
 _UNSTRUCTURED_NAME = object_identifier("1.2.840.113549.1.9.2")
-_LISTS = {
-    object_identifier(kind.oid.dotted_string)
-    for kind in (
-        x509.SubjectAlternativeName,
-        x509.IssuerAlternativeName,
-        x509.ExtendedKeyUsage,
-        x509.CertificatePolicies,
-    )
-}
+_LISTS = {object_identifier(kind.oid.dotted_string) for kind in (x509.SubjectAlternativeName, x509.ExtendedKeyUsage)}
 """The extensions that mean nothing when they are empty."""
 
 _ECDSA = {object_identifier(f"1.2.840.10045.4.{suffix}") for suffix in ("1", "3.1", "3.2", "3.3", "3.4")}
@@ -179,7 +165,7 @@ def _name_attribute(attribute: bytes) -> bytes:
     if tag == _T61_STRING and text.decode(errors="ignore").encode() != text:
         text = text.decode("latin-1").encode()
         tag = UTF8_STRING
-    elif tag in _ALPHABETS and not _ALPHABETS[tag].fullmatch(text):
+    elif tag == _PRINTABLE_STRING and not _PRINTABLE.fullmatch(text):
         tag = UTF8_STRING
     return join(SEQUENCE, oid, join(tag, text))
 

@@ -34,8 +34,6 @@ _CACHED_MAX = 256
 
 # Many old roots have the serial number 0.
 warnings.filterwarnings("ignore", "Parsed a serial number which wasn't positive")
-# A stored certificate may have a DSA key.
-warnings.filterwarnings("ignore", "DSA is deprecated")
 
 
 class Names(NamedTuple):

@@ -234,3 +234,11 @@ def test_check_of_a_bucket_needs_uploads_and_accumulates_none(s3: str) -> None:
         pytest.raises(Unavailable, match="AccessDenied"),
     ):
         target.check_writable()
+
+
+def test_inaccessible_folder_is_not_reported_as_empty(tmp_path: Path) -> None:
+    (loop := tmp_path / "loop").symlink_to(loop)  # unlike a missing permission, this also stops root
+    target = FolderTarget(loop / "snapshots")
+    for ask in (target.has_backups, lambda: target.stored("cluster")):
+        with pytest.raises(Unavailable, match="cannot be used"):
+            ask()
