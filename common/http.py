@@ -34,6 +34,7 @@ from holdfast.common.tls import client_context, tls_reason
 USER_AGENT = "holdfast"
 
 _HEADER_BYTES_MAX = 256 * 1024
+_BUFFER_BYTES = 8192  # the most by which headers can exceed their limit
 _CHUNK_BYTES = 16 * 1024
 _NONBLOCKING_SEND_BYTES = 12 * 1024
 """Fits into the send buffer of an idle socket."""
@@ -505,7 +506,7 @@ class _Meter:
     def response(self, sock: socket.socket, *args: Any, **kwargs: Any) -> http.client.HTTPResponse:
         """Create a response whose reads are metered."""
         response = http.client.HTTPResponse(sock, *args, **kwargs)
-        response.fp = io.BufferedReader(_MeteredReader(response.fp.detach(), sock, self))
+        response.fp = io.BufferedReader(_MeteredReader(response.fp.detach(), sock, self), _BUFFER_BYTES)
         return response
 
 

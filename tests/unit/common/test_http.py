@@ -1,6 +1,7 @@
 """The outbound HTTP client's limits, errors and proxy support, against scripted servers on loopback."""
 
 import contextlib
+import io
 import os
 import socket
 import ssl
@@ -232,3 +233,16 @@ def test_inherited_proxy_variables_are_replaced() -> None:
 def test_the_command_line_client_starts_without_urllib3() -> None:
     program = "import sys, holdfast.client.cli.main, holdfast.client.sync; sys.exit('urllib3' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_header_limit_does_not_depend_on_how_the_bytes_arrive() -> None:
+    class ShortFirstRead(io.BytesIO):
+        def readinto(self, buffer) -> int:
+            return super().readinto(buffer if self.tell() else memoryview(buffer)[:110_000])
+
+    head = b"HTTP/1.1 200 OK\r\n" + b"A: %s\r\n" % (b"a" * 60_000) * 6 + b"\r\n"
+    meter, connection = http._Meter(), mock.Mock()
+    connection.makefile.return_value.detach.return_value = ShortFirstRead(head)
+    meter.start(60, 60)
+    with meter.response(connection) as response, pytest.raises(http.ResponseTooLarge):
+        response.begin()
