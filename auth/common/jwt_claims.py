@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Annotated, Any
@@ -13,6 +14,7 @@ from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common import insecure
+from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Object, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
@@ -136,19 +138,32 @@ class Role(AnyRole, frozen=True, kw_only=True):
         return self.role_type == "oidc" or (self.is_untyped and bool(self.allowed_redirect_uris))
 
 
+def read_header(token: str, name: str) -> str:
+    """Return a parameter of a JWT's unverified header, or "" unless it is a string. Raises LoginRejected.
+
+    `jwt.get_unverified_header` would check each character of the other segments too, as the verification does again.
+    """
+    try:
+        value = json.loads(decode_unpadded(token.partition(".")[0], strict=False)).get(name)
+    except ValueError, AttributeError, RecursionError:
+        raise LoginRejected("the JWT is malformed") from None
+    return value if isinstance(value, str) else ""
+
+
 def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:
     """Return a JWT's claims if one of the keys verifies its signature. Raises LoginRejected."""
     if not keys:
         raise LoginRejected("the JWT names a key that is not in the issuer's key set")
+    algorithm = read_header(token, "alg")
+    if algorithm not in (algorithms or ALGORITHMS):
+        raise LoginRejected("the JWT's algorithm is not allowed")
     problem = "no key matches the JWT"
     for key in keys:
         try:
-            if (algorithm := jwt.get_unverified_header(token).get("alg")) not in (algorithms or ALGORITHMS):
-                raise LoginRejected("the JWT's algorithm is not allowed")
             return dict(
                 jwt.decode(
                     token,
-                    jwt.Key.load(key, str(algorithm)),
+                    jwt.Key.load(key, algorithm),
                     options={
                         "verify_signature": True,
                         "verify_exp": False,

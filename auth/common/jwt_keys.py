@@ -24,7 +24,6 @@ from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.insecure import url_risks
-from holdfast.common.unpadded_base64 import decode_unpadded
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
 from holdfast.core.plugin import Boolean, HandlerContext, IfEmpty, Redacted, StorageView, Text, Texts
@@ -201,7 +200,7 @@ async def verified_claims(
     """Verify a JWT's signature and return its claims. kept: the storage path of fetched keys. Raises LoginRejected or
     Unavailable.
     """
-    key_id = _key_id(token)
+    key_id = claims.read_header(token, "kid")
     keys = await keys_for(ctx, view, config, key_id, kept)
     try:
         return claims.verify_jwt(token, keys, config.algorithms)
@@ -211,15 +210,6 @@ async def verified_claims(
         if latest == keys:
             raise
     return claims.verify_jwt(token, latest, config.algorithms)
-
-
-def _key_id(token: str) -> str:
-    """Return the key ID in a JWT's header, or "". The payload is parsed during verification. Raises LoginRejected."""
-    try:
-        key_id = json.loads(decode_unpadded(token.partition(".")[0], strict=False)).get("kid", "")
-    except ValueError, AttributeError, RecursionError:
-        raise LoginRejected("the JWT is malformed") from None
-    return key_id if isinstance(key_id, str) else ""
 
 
 async def keys_for(
