@@ -35,8 +35,13 @@ _PROGRAMS = {
 _HAPROXY = f"""
 global
   maxconn 100
+  log stdout format iso daemon
 defaults
   mode http
+  log global
+  option httplog
+  option dontlog-normal
+  option log-health-checks
   retries 0
   timeout connect 30s
   timeout client 60s
@@ -126,7 +131,8 @@ class Hosts:
             cat > haproxy.cfg
             holdfastd certs issue certs balancer --ip {WORKSTATION}
             cat certs/balancer.crt certs/balancer.key > balancer.pem
-            haproxy -D -f haproxy.cfg
+            haproxy -db -f haproxy.cfg &> haproxy.log &
+            curl -fsS --retry 120 --retry-all-errors --retry-delay 1 -o /dev/null 'http://127.0.0.1:8404/;csv'
         """
         self.run(script, _HAPROXY)
         self.wait_for_load_balancer()

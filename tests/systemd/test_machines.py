@@ -37,8 +37,9 @@ def hosts(current: Path) -> Iterator[Hosts]:
         hosts = Hosts(machine)
         hosts.install(current, NEW)
         yield hosts
-        for address in ADDRESSES:  # pytest shows this after a failure
-            print(machine.attempt(f"ssh {address} journalctl -u holdfast -n 40 -o cat").stdout)
+        print(machine.attempt("cat ~/haproxy.log").stdout)  # pytest shows these logs after a failure
+        for address in ADDRESSES:
+            print(machine.attempt(f"ssh {address} journalctl -u holdfast -o cat").stdout)
 
 
 def test_tutorial_cluster_survives_restarts_and_backs_up_to_a_directory(hosts: Hosts) -> None:
