@@ -28,7 +28,10 @@ class LineHandler(logging.Handler):
             name: renderer.format(record).encode(errors="backslashreplace").decode()
             for name, renderer in self._formatters.items()
         }
-        self._sink(record.levelno, texts)
+        try:
+            self._sink(record.levelno, texts)
+        except Exception:  # noqa: BLE001 - a monitor must not fail the code that logs
+            self.handleError(record)
 
     def attach(self, *, is_attached: bool) -> None:
         """Start or stop receiving this process's records. Idempotent."""

@@ -39,6 +39,18 @@ class _JournalHandler(logging.StreamHandler[TextIO]):
         return with_priority(super().format(record), record.levelno)
 
 
+class _Formatter(structlog.stdlib.ProcessorFormatter):
+    """Replaces a record that cannot be rendered with one that says only where it came from."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        try:
+            return super().format(record)
+        except Exception as error:  # noqa: BLE001 - logging must not fail its caller
+            fields = {"name": record.name, "levelno": record.levelno, "levelname": record.levelname}
+            cause = {"error": type(error).__name__, "source": f"{record.filename}:{record.lineno}"}
+            return super().format(logging.makeLogRecord({**fields, "msg": "log_record_unprintable", **cause}))
+
+
 def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -> None:
     """Route structlog and the standard library's logging to `stream`. Called once, by the process that owns stderr."""
     handler = _JournalHandler(stream) if is_journal(stream) else logging.StreamHandler(stream)
@@ -46,6 +58,7 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(_LEVELS[config.level])
+    logging.raiseExceptions = False  # a failing handler would print the record's arguments and exception in full
     # asyncio logs its selector at debug level; grpc logs every aborted call, which the gateway already counts.
     logging.getLogger("asyncio").setLevel(logging.WARNING)
     logging.getLogger("grpc").setLevel(logging.ERROR)
@@ -64,15 +77,20 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
 
 def formatter(node_id: str, log_format: str, *, colors: bool = False) -> logging.Formatter:
     """Return a formatter of redacted log lines. log_format: "json", or anything else for readable text."""
-    renderer: Processor = (
-        structlog.processors.JSONRenderer(sort_keys=True)
+    renderers: list[Processor] = (
+        [structlog.processors.JSONRenderer(sort_keys=True)]
         if log_format == "json"
-        else structlog.dev.ConsoleRenderer(colors=colors)
+        else [_rename_exception, structlog.dev.ConsoleRenderer(colors=colors)]
     )
-    return structlog.stdlib.ProcessorFormatter(
+    return _Formatter(
         foreign_pre_chain=[structlog.stdlib.ExtraAdder(), *_shared_processors(node_id)],
-        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer],
+        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *renderers],
     )
+
+
+def _rename_exception(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    """Keep the exception an ordinary field. Under its usual name, the console renderer expects a traceback's text."""
+    return {"raised" if name == "exception" else name: value for name, value in event.items()}
 
 
 def _shared_processors(node_id: str) -> list[Processor]:

@@ -11,6 +11,7 @@ import structlog
 
 from holdfast.proto.errors import Corruption
 from holdfast.server.config import LogConfig
+from holdfast.server.telemetry.log_lines import LineHandler
 from holdfast.server.telemetry.logging import REDACTED, configure, is_sensitive
 
 MARKER = "s3cr3t-marker"
@@ -34,6 +35,7 @@ def output() -> Iterator[Output]:
     yield out
     root.handlers[:] = handlers
     root.setLevel(level)
+    logging.raiseExceptions = True
     structlog.reset_defaults()
 
 
@@ -135,6 +137,48 @@ def test_console_format_is_readable_and_redacted() -> None:
     finally:
         root.handlers[:] = handlers
         root.setLevel(level)
+        logging.raiseExceptions = True
         structlog.reset_defaults()
     assert "hello" in stream.getvalue()
     assert MARKER not in stream.getvalue()
+
+
+def fail_with_a_secret() -> None:
+    int(MARKER)
+
+
+@pytest.mark.parametrize("log_format", ["json", "console"])
+@pytest.mark.parametrize("get_logger", [structlog.stdlib.get_logger, logging.getLogger])
+def test_every_format_and_monitor_has_an_exception_without_its_message(
+    output: Output, capsys: pytest.CaptureFixture[str], log_format: str, get_logger
+) -> None:
+    configure(LogConfig(level="info", format=log_format), node_id="node-1", stream=output.stream)
+    monitored: list[str] = []
+    LineHandler("node-1", lambda _level, texts: monitored.extend(texts.values())).attach(is_attached=True)
+    try:
+        fail_with_a_secret()
+    except ValueError:
+        get_logger("a.b").exception("step failed")
+    lines = [*output.stream.getvalue().splitlines(), *monitored]
+    assert len(lines) == 3
+    assert all("ValueError" in line and "fail_with_a_secret" in line and MARKER not in line for line in lines)
+    assert capsys.readouterr().err == ""
+
+
+def test_a_record_that_cannot_be_rendered_is_replaced_by_its_source(output: Output) -> None:
+    monitored: list[str] = []
+    LineHandler("node-1", lambda _level, texts: monitored.extend(texts.values())).attach(is_attached=True)
+    logging.getLogger("other").warning("%d bytes", MARKER)
+    (line,) = output.lines()
+    assert (line["event"], line["level"], line["logger"]) == ("log_record_unprintable", "warning", "other")
+    assert line["source"].startswith("test_logging.py:")
+    assert ["log_record_unprintable" in text and MARKER not in text for text in monitored] == [True, True]
+
+
+def test_a_failing_stream_or_monitor_neither_raises_nor_prints_the_record(
+    output: Output, capsys: pytest.CaptureFixture[str]
+) -> None:
+    output.stream.close()
+    LineHandler("node-1", lambda _level, _texts: fail_with_a_secret()).attach(is_attached=True)
+    structlog.stdlib.get_logger("a.b").warning("login", token=MARKER)
+    assert capsys.readouterr().err == ""
