@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import IO, Any, Self, cast
-from urllib.parse import urlsplit, urlunsplit
+from urllib.parse import SplitResult, urlsplit
 
 import urllib3
 from urllib3.connection import HTTPConnection
@@ -29,7 +29,7 @@ from holdfast.common.network.connect import is_too_old, open_socket, tls_handsha
 from holdfast.common.network.errors import NoAllowedAddress, StepFailed
 from holdfast.common.network.resolver import SERVER_NAMES
 from holdfast.common.proxy import Proxy, ProxyServer
-from holdfast.common.tls import client_context, tls_reason
+from holdfast.common.tls import client_context, create_context, tls_reason
 
 USER_AGENT = "holdfast"
 
@@ -118,11 +118,15 @@ def request(
 ) -> Response:
     """Send one request over a new connection. Blocks. Raises HttpError."""
     with _translated():
-        parts = urlsplit(url)
-        target = urlunsplit(("", "", "", parts.query, ""))
+        target = format_target(urlsplit(url))
     with Connection(url, tls=tls, proxy=proxy) as connection:
         headers = {"Connection": "close", **(headers or {})}
-        return connection.request(method, (parts.path or "/") + target, limits=limits, body=body, headers=headers)
+        return connection.request(method, target, limits=limits, body=body, headers=headers)
+
+
+def format_target(url: SplitResult) -> str:
+    """Return a URL's path and query as in a request line. `urlunsplit` would double a leading "//"."""
+    return (url.path or "/") + (f"?{url.query}" if url.query else "")
 
 
 class Connection:
@@ -413,7 +417,7 @@ async def probe(address: str, port: int, host: str, target: str, *, tls: bool, l
     certificate. It stops reading after `limits.bytes_max`, which includes the headers. Raises HttpError."""
     context = None
     if tls:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context = create_context(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     name = f"[{host}]" if ":" in host else host
     lines = (f"GET {target} HTTP/1.1", f"Host: {name}", f"User-Agent: {USER_AGENT}", "Accept: */*", "Connection: close")

@@ -1,9 +1,10 @@
-"""Outbound TLS that verifies certificates the same way on every Python version, and the reason when it fails."""
+"""TLS that verifies certificates and offers ciphers the same way on every Python, and the reason when it fails."""
 
 from __future__ import annotations
 
 import importlib
 import ssl
+import sysconfig
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,36 @@ VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
 anchor, even an intermediate CA (PARTIAL_CHAIN), and a CA need not have every extension that RFC 5280 prescribes (no
 STRICT, which rejects a CA from a plain `openssl req -x509`)."""
 
+_CIPHERS = "DEFAULT:!PSK:!SRP:@SECLEVEL=2"
+"""OpenSSL's suites for TLS 1.2. Python's own list lacks some that older directories and databases need."""
+
+_SYSTEM_POLICY = 2
+"""The value of PY_SSL_DEFAULT_CIPHERS in a Python that takes its suites from the system's openssl.cnf."""
+
+
+def create_context(protocol: int) -> ssl.SSLContext:
+    """Return a context without certificates. protocol: ssl.PROTOCOL_TLS_CLIENT or ssl.PROTOCOL_TLS_SERVER."""
+    return apply_defaults(ssl.SSLContext(protocol))
+
+
+def apply_defaults(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Give a context our verification flags and cipher suites, and return it."""
+    context.verify_flags = VERIFY_FLAGS
+    if ciphers := _select_ciphers():
+        context.set_ciphers(ciphers)
+    return context
+
+
+def configure_botocore() -> None:
+    """Give our cipher suites to botocore's later clients, which take no context. Raises ImportError."""
+    if ciphers := _select_ciphers():
+        vars(importlib.import_module("botocore.httpsession"))["DEFAULT_CIPHERS"] = ciphers
+
+
+def _select_ciphers() -> str:
+    """Return "" if the system's policy applies, which an administrator may have restricted."""
+    return "" if sysconfig.get_config_var("PY_SSL_DEFAULT_CIPHERS") == _SYSTEM_POLICY else _CIPHERS
+
 
 def client_context(*, cafile: str | Path | None = None, cadata: str | None = None) -> ssl.SSLContext:
     """Return a context that verifies the chain and the host name against the given CAs, or else the system's.
@@ -21,9 +52,7 @@ def client_context(*, cafile: str | Path | None = None, cadata: str | None = Non
     Raises OSError (including ssl.SSLError) or ValueError if the CAs cannot be loaded."""
     if cadata:  # Python accepts only ASCII, also in a bundle's comments. Empty data would select the system's CAs.
         cadata = cadata.encode("ascii", "ignore").decode() or " "
-    context = ssl.create_default_context(cafile=cafile, cadata=cadata)  # noqa: TID251
-    context.verify_flags = VERIFY_FLAGS
-    return context
+    return apply_defaults(ssl.create_default_context(cafile=cafile, cadata=cadata))  # noqa: TID251
 
 
 def load_client_certificate(context: ssl.SSLContext, certificate: str, key: str) -> None:
@@ -42,10 +71,9 @@ def load_client_certificate(context: ssl.SSLContext, certificate: str, key: str)
 
 
 def requests_session() -> Any:
-    """Return a `requests.Session` that verifies with VERIFY_FLAGS, for an SDK that depends on requests."""
+    """Return a `requests.Session` with our verification flags and cipher suites, for an SDK that uses requests."""
     requests = importlib.import_module("requests")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # requests loads the CAs
-    context.verify_flags = VERIFY_FLAGS
+    context = create_context(ssl.PROTOCOL_TLS_CLIENT)  # requests loads the CAs
     context.hostname_checks_common_name = False  # as in the context that urllib3 would create
 
     class Adapter(requests.adapters.HTTPAdapter):  # type: ignore[misc, name-defined]

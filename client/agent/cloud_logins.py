@@ -14,6 +14,7 @@ from urllib.parse import quote, urlencode
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common import http, proxy
+from holdfast.common.tls import requests_session
 
 Config = Mapping[str, Any]
 Transport = Callable[[str, str, Mapping[str, str], bytes | None], http.Response]
@@ -77,7 +78,7 @@ def gcp(config: Config, transport: Transport) -> dict[str, str]:
 def _azure_default_token(scope: str) -> str:
     identity = _import("azure.identity", "azure-identity")
     try:
-        return str(identity.DefaultAzureCredential().get_token(scope).token)
+        return str(identity.DefaultAzureCredential(session=requests_session()).get_token(scope).token)
     except Exception as error:  # noqa: BLE001 - the SDK's messages may quote credentials
         raise LocalError(f"Azure's default credentials gave no token ({type(error).__name__}).") from None
 

@@ -11,7 +11,7 @@ from holdfast.client.transport.dialer import Dialer
 from holdfast.client.transport.grpc_errors import expired
 from holdfast.client.transport.proxies import find_route
 from holdfast.common.http import ExpiredCertificate
-from holdfast.common.tls import client_context
+from holdfast.common.tls import client_context, create_context
 from holdfast.proto.errors import Unavailable
 
 WARNING = "TLS certificate verification is disabled: a man-in-the-middle can read the token."
@@ -46,7 +46,7 @@ def _connect(config: ClientConfig, target: str, context: ssl.SSLContext) -> ssl.
 
 
 def _fetch_certificate(config: ClientConfig, target: str) -> str:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = create_context(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     with _connect(config, target, context) as encrypted:

@@ -31,7 +31,7 @@ from pymongo.uri_parser import parse_uri
 from holdfast.common.memory_file import memory_file
 from holdfast.common.network.connect import open_socket, verifies_name
 from holdfast.common.network.errors import failed_step
-from holdfast.common.tls import VERIFY_FLAGS, describe_failure
+from holdfast.common.tls import apply_defaults, describe_failure
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
@@ -213,10 +213,10 @@ def _log_in(url: Url, target: Target, until: Deadline, stack: contextlib.ExitSta
         client = stack.enter_context(
             Client(hosts, connect=False, _pool_class=_TcpPool, serverMonitoringMode="poll", **login, **options)
         )
-        # PyMongo takes no TLS context. Without these flags, tls_ca could not be an intermediate CA.
+        # PyMongo takes no TLS context. Without our flags, tls_ca could not be an intermediate CA.
         context: Any = client.options.pool_options._ssl_context  # noqa: SLF001
         if isinstance(context, ssl.SSLContext):
-            context.verify_flags = VERIFY_FLAGS
+            apply_defaults(context)
         try:
             with pymongo.timeout(until.remaining_s() * 2 / 3):
                 client.admin.command("ping")

@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
-from holdfast.common.tls import describe_failure
+from holdfast.common.tls import configure_botocore, describe_failure
 from holdfast.proto.errors import Unavailable
 from holdfast.server.config import ConfigError
 from holdfast.server.snapshots.snapshot_config import S3Settings
@@ -68,6 +68,7 @@ class S3Target:
         )
         self._signing_client: Any = None
         self._creating = threading.Lock()
+        configure_botocore()
         try:
             self._session = boto3.Session()
             self._create_client(self._config.merge(core.Config(signature_version=unsigned))).close()

@@ -18,6 +18,7 @@ import msgspec
 import structlog
 
 from holdfast.common.file_copies import copy_files
+from holdfast.common.tls import create_context
 from holdfast.gateways.common.health import HEALTH_STATUS, HealthReport
 from holdfast.server.config import Address, TlsFiles
 from holdfast.server.process.limits import HTTP_CONNECTIONS_MAX, HTTP_HEAD_BYTES_MAX, HTTP_TIMEOUT_S
@@ -54,7 +55,7 @@ class MetricsServer:
         self._metrics = metrics
         self._health = health
         self._connections = 0
-        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._context = create_context(ssl.PROTOCOL_TLS_SERVER)
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:

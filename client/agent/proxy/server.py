@@ -30,6 +30,7 @@ from holdfast.client.agent.proxy.settings import ListenerSettings, ServerTls
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import resolve_owner, set_owner
 from holdfast.client.system.sockets import unix_family
+from holdfast.common.tls import create_context
 
 log = logging.getLogger("holdfast.agent")
 
@@ -327,7 +328,7 @@ def _is_served(path: str) -> bool:
 def _context(tls: ServerTls | None) -> ssl.SSLContext | None:
     if tls is None:
         return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = create_context(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version, context.maximum_version = _VERSIONS[tls.minimum], _VERSIONS[tls.maximum]
     try:
         context.load_cert_chain(tls.cert_file, tls.key_file, password=_no_password)

@@ -14,7 +14,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.config import checked_token, read_token_file
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.json_api import JsonApi
-from holdfast.common.tls import client_context, requests_session
+from holdfast.common.tls import client_context, configure_botocore, requests_session
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
@@ -101,6 +101,7 @@ def aws_client(endpoint: str, region: str, profile: str) -> Any:
         raise LocalError("migrating from AWS requires boto3: pip install boto3", field="source") from None
     region = region or os.environ.get("AWS_REGION", "")  # boto3 reads only AWS_DEFAULT_REGION
     retry_config = Config(retries={"mode": "adaptive", "total_max_attempts": 12})
+    configure_botocore()
     try:
         session = boto3.session.Session(region_name=region or None, profile_name=profile or None)
         return session.client("secretsmanager", endpoint_url=endpoint or None, config=retry_config)

@@ -21,7 +21,7 @@ from holdfast.cluster.seal.providers.contract import (
 from holdfast.cluster.seal.providers.credentials import AwsKmsCredentials
 from holdfast.cluster.seal.providers.urls import check_endpoint
 from holdfast.common.insecure import url_risks
-from holdfast.common.tls import describe_failure
+from holdfast.common.tls import configure_botocore, describe_failure
 
 _WRONG_KEY = frozenset({"InvalidCiphertextException", "IncorrectKeyException"})
 _REJECTED = frozenset(
@@ -90,6 +90,7 @@ class AwsKmsProvider:
                 Health.MISCONFIGURED,
                 "the KMS endpoint uses plain HTTP, which is allowed only if node.yaml also names the endpoint",
             )
+        configure_botocore()
         try:
             session = boto3.session.Session(profile_name=entry.profile or None)
             client = session.client(

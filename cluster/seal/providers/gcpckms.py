@@ -6,11 +6,14 @@ key version.
 
 from __future__ import annotations
 
+import importlib
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
+
+import grpc
 
 from holdfast.cluster.seal.providers.contract import (
     SOCKET_TIMEOUT_S,
@@ -25,7 +28,7 @@ from holdfast.cluster.seal.providers.urls import check_https
 from holdfast.common.google_credentials import parse_credentials
 from holdfast.common.network.libraries import grpc_target
 from holdfast.common.proxy import node_proxy
-from holdfast.common.tls import describe_failure
+from holdfast.common.tls import describe_failure, requests_session
 
 _PART = re.compile(r"[0-9A-Za-z_.:-]{1,63}")
 _HEALTH = {
@@ -71,6 +74,7 @@ class GcpCkmsProvider:
         try:
             from google.api_core import exceptions
             from google.auth import exceptions as auth_exceptions
+            from google.auth.transport.requests import Request
             from google.cloud import kms_v1
         except ImportError:
             raise ProviderError(
@@ -78,12 +82,14 @@ class GcpCkmsProvider:
             ) from None
         request = {"name": self._key, "additional_authenticated_data": associated_data, **data}
         options = {"api_endpoint": self._endpoint} if self._endpoint else None
+        session = requests_session()
         try:
             transport: Any = kms_v1.KeyManagementServiceClient.get_transport_class("grpc")
+            token_request = Request(session)
             client = kms_v1.KeyManagementServiceClient(
-                credentials=self._credentials(),
+                credentials=self._credentials(transport.AUTH_SCOPES, token_request),
                 client_options=options,
-                transport=partial(transport, channel=partial(_open_channel, transport)),
+                transport=partial(transport, channel=partial(_open_channel, transport, token_request)),
             )
             with client:
                 # Disable the SDK's retries, which would use up the deadline of the whole call.
@@ -101,11 +107,15 @@ class GcpCkmsProvider:
                 Health.MISCONFIGURED,
                 f"this node has no usable Google credentials ({type(error).__name__}); check credentials_file",
             ) from None
+        finally:
+            session.close()
 
-    def _credentials(self) -> Any:
-        """Return the credentials in the configured file, or None for Application Default Credentials."""
+    def _credentials(self, scopes: Sequence[str], token_request: Any) -> Any:
+        """Return the credentials in the configured file, or else the Application Default Credentials."""
         if not self._credentials_file:
-            return None
+            import google.auth
+
+            return google.auth.default(default_scopes=scopes, request=token_request)[0]
         try:
             text = read_private(self._credentials_file)
         except ValueError as error:
@@ -120,18 +130,37 @@ class GcpCkmsProvider:
             ) from None
 
 
-def _open_channel(transport: Any, address: str, *, options: list[tuple[str, Any]], **arguments: Any) -> Any:
-    """Create the SDK's channel. gRPC would resolve the name within the call's timeout, and remember nothing."""
+def _open_channel(
+    transport: Any,
+    token_request: Any,
+    address: str,
+    *,
+    credentials: Any,
+    ssl_credentials: grpc.ChannelCredentials | None,
+    options: list[tuple[str, Any]],
+    **_unset: Any,
+) -> grpc.Channel:
+    """Create the channel. The SDK's own would fetch tokens with urllib3's TLS settings, which reject some CAs."""
+    add_scopes = importlib.import_module("google.auth.credentials").with_scopes_if_required
+    plugin_class = importlib.import_module("google.auth.transport.grpc").AuthMetadataPlugin
+    scoped = add_scopes(credentials, scopes=None, default_scopes=transport.AUTH_SCOPES)
+    tokens = grpc.metadata_call_credentials(plugin_class(scoped, token_request, transport.DEFAULT_HOST))
+    combined = grpc.composite_channel_credentials(ssl_credentials or grpc.ssl_channel_credentials(), tokens)
+    target, routing = _resolve(address)
+    return grpc.secure_channel(target, combined, [*options, *routing.items()])
+
+
+def _resolve(address: str) -> tuple[str, dict[str, Any]]:
+    """Return a channel's target and options. gRPC would resolve within the call's timeout, and remember nothing."""
     proxy = node_proxy()
     if proxy is not None and proxy.server_for("https", address.rpartition(":")[0].strip("[]")):
-        return transport.create_channel(address, options=options, **arguments)
+        return address, {}
     try:
         target, naming = grpc_target(address, SOCKET_TIMEOUT_S)
     except (OSError, ValueError) as error:
         problem = f"Cloud KMS cannot be reached ({describe_failure(error)}); check the network"
         raise ProviderError(Health.UNREACHABLE, problem) from None
-    options = [*options, *naming.items(), ("grpc.enable_http_proxy", 0)]
-    return transport.create_channel(target, options=options, **arguments)
+    return target, {**naming, "grpc.enable_http_proxy": 0}
 
 
 def _error_of(code: str, *, unwraps: bool) -> ProviderError:

@@ -17,6 +17,7 @@ import msgspec
 import structlog
 
 from holdfast.common.clock import is_ahead
+from holdfast.common.http import format_target
 from holdfast.common.json_codec import encode
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import Operation, StorageView
@@ -413,7 +414,7 @@ def _call_http_rotator(rotator: Rotator, event: dict[str, str], until: Deadline)
     parts = urllib.parse.urlsplit(rotator.url)
     headers = {"Authorization": rotator.authorization} if rotator.authorization else {}
     server = Server("the rotator", f"{parts.scheme}://{parts.netloc}", rotator.ca, headers, idle_s=rotator.timeout)
-    path = urllib.parse.urlunsplit(("", "", parts.path or "/", parts.query, ""))
+    path = format_target(parts)
     response = server.ask("POST", path, event, until=until)
     if isinstance(response.data, dict) and ("errorMessage" in response.data or "errorType" in response.data):
         kind = str(response.data.get("errorType", ""))

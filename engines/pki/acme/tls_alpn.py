@@ -8,6 +8,7 @@ import ssl
 
 from cryptography import x509
 
+from holdfast.common.tls import create_context
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.engines.pki.encoding import PARSE_ERRORS
 
@@ -20,7 +21,7 @@ _DIGEST_HEADER = b"\x04\x20"
 
 async def fetch_certificate(address: str, port: int, host: str) -> bytes:
     """Return the host's validation certificate in DER. Raises OSError and Problem."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = create_context(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # the certificate is self-signed
     context.set_alpn_protocols([PROTOCOL])

@@ -18,6 +18,7 @@ from importlib import import_module
 from typing import Any
 
 from holdfast.common import http
+from holdfast.common.http import format_target
 from holdfast.common.network.connect import connect_first
 from holdfast.common.network.resolver import Resolved
 from holdfast.common.proxy import IpAddress, is_local, unmapped
@@ -168,7 +169,7 @@ def _parse_redirect(host: str, location: str, *, tls: bool) -> tuple[str, bool]:
         )
     except ValueError:
         same, parts, scheme = False, urllib.parse.SplitResult("", "", "", "", ""), ""
-    path = urllib.parse.urlunsplit(("", "", parts.path or "/", parts.query, ""))
+    path = format_target(parts)
     if not same or not path.startswith("/") or not path.isascii() or not path.isprintable() or " " in path:
         raise Problem("connection", "the host redirects elsewhere: only HTTP and HTTPS on the same host are followed")
     return path, scheme == "https"

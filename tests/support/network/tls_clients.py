@@ -41,6 +41,8 @@ class Case:
     certificate: CertificateWithKey
     trusted: str
     reason: str = ""
+    cipher: str = ""
+    """If set, the server offers only this suite of TLS 1.2."""
 
 
 def cases() -> dict[str, Case]:
@@ -51,6 +53,7 @@ def cases() -> dict[str, Case]:
     return {
         "IP address under a CA without key usage": Case(root.issue(names=here), root.pem),
         "intermediate CA as trust anchor": Case(intermediate.issue(names=here), intermediate.pem),
+        "only a CBC suite with SHA-1": Case(root.issue(names=here), root.pem, cipher="ECDHE-ECDSA-AES128-SHA"),
         "another CA": Case(Authority("Other").issue(names=here), root.pem, "self-signed certificate in"),
         "another address": Case(root.issue(names=elsewhere), root.pem, "IP address mismatch"),
         "expired": Case(old.issue(names=here), old.pem, "certificate has expired"),
@@ -140,11 +143,14 @@ _OTHER_REASONS = {
 
 
 @contextlib.contextmanager
-def _server(certificate: CertificateWithKey, folder: Path, *, start_tls: bool) -> Iterator[tuple[int, threading.Event]]:
+def _server(case: Case, folder: Path, *, start_tls: bool) -> Iterator[tuple[int, threading.Event]]:
     """Yields its port and an event that is set when a client sends data after the handshake."""
-    (folder / "server.pem").write_text("".join(certificate.chain) + certificate.key_pem)
+    (folder / "server.pem").write_text("".join(case.certificate.chain) + case.certificate.key_pem)
     context, reached = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), threading.Event()
     context.load_cert_chain(folder / "server.pem")
+    if case.cipher:
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers(case.cipher)
 
     def serve() -> None:
         while True:
@@ -180,7 +186,7 @@ def deviations(client: str) -> list[str]:
         with tempfile.TemporaryDirectory() as folder:
             ca = Path(folder, "ca.pem")
             ca.write_text(case.trusted)
-            with _server(case.certificate, Path(folder), start_tls=client == "ldap_start_tls") as (port, reached):
+            with _server(case, Path(folder), start_tls=client == "ldap_start_tls") as (port, reached):
                 try:
                     CLIENTS[client](port, ca)
                 except Exception as error:  # noqa: BLE001  (the server never responds, so every client fails)

@@ -11,12 +11,14 @@ import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from unittest import mock
+from urllib.parse import urlsplit
 
 import pytest
 from support.network.tls_clients import cases
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.common import http, proxy
+from holdfast.common.http import format_target
 from holdfast.common.proxy import Proxy
 from holdfast.common.tls import client_context
 from holdfast.core.audit.broker import describe_error
@@ -246,3 +248,8 @@ def test_header_limit_does_not_depend_on_how_the_bytes_arrive() -> None:
     meter.start(60, 60)
     with meter.response(connection) as response, pytest.raises(http.ResponseTooLarge):
         response.begin()
+
+
+@pytest.mark.parametrize("target", ["/", "/hook", "//hook", "///hook?a=//b", "/?a=1"])
+def test_a_request_target_is_the_path_and_query_of_its_url(target: str) -> None:
+    assert format_target(urlsplit(f"https://example.org{target}#fragment")) == target

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping
 from typing import Any
+from unittest import mock
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -14,6 +15,7 @@ from holdfast.client.agent.settings import Method
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.common.http import Response
+from holdfast.common.tls import VERIFY_FLAGS
 
 
 class Cloud:
@@ -74,3 +76,10 @@ def test_bad_response_raises_error_without_echo(cloud: Cloud) -> None:
 def test_without_a_token_file_the_settings_of_vault_agent_are_required() -> None:
     with pytest.raises(LocalError, match="azure needs resource"):
         Login(Method("azure", "azure", config={"role": "web"}), ClientConfig())
+
+
+def test_azures_default_credentials_use_our_tls_settings() -> None:
+    with mock.patch("azure.identity.DefaultAzureCredential") as credential:
+        cloud_logins._azure_default_token("scope")
+    pools = credential.call_args.kwargs["session"].get_adapter("https://example.org").poolmanager
+    assert pools.connection_pool_kw["ssl_context"].verify_flags == VERIFY_FLAGS

@@ -1,7 +1,9 @@
 """The provider for Google Cloud KMS: Google's client against a server with its published protocol on loopback."""
 
+import ipaddress
 import json
 import os
+import ssl
 import subprocess
 import sys
 import threading
@@ -10,8 +12,10 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.fakes.cloud_kms import CloudKms, cloud_kms
+from support.inputs.client_certificates import Authority
 from support.node.providers import KEY, ByProcess, binding_of, failure_of
 
 from holdfast.cluster.seal.providers import gcpckms
@@ -64,27 +68,40 @@ sys.stdout.buffer.write(provider.unwrap_vault_key({wrapped!r}, ""))
     assert result.stdout == KEY
 
 
-def test_workload_identity_federation_is_accepted(
-    kms: CloudKms, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("source", ["credentials_file", "GOOGLE_APPLICATION_CREDENTIALS"])
+def test_workload_identity_federation_is_accepted_under_a_ca_without_key_usage(
+    kms: CloudKms, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
 ) -> None:
     class TokenExchange(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             has_token = b"subject_token=of-the-node" in self.rfile.read(int(self.headers["Content-Length"]))
             self.send_response(200 if has_token else 400)
+            body = b'{"access_token": "exchanged", "expires_in": 3600}'
+            self.send_header("Content-Length", str(len(body)))
             self.end_headers()
-            self.wfile.write(b'{"access_token": "exchanged", "expires_in": 3600}')
+            self.wfile.write(body)
 
     monkeypatch.setenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", str(kms.ca_file))
     (tmp_path / "token").write_text("of-the-node")
+    authority = Authority()
+    certificate = authority.issue(names=[x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
+    (tmp_path / "server.pem").write_text(certificate.pem + certificate.key_pem)
+    (tmp_path / "ca.pem").write_text(authority.pem)
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "ca.pem"))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
     with HTTPServer(("127.0.0.1", 0), TokenExchange) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
         info = {
             "type": "external_account", "audience": "pool", "subject_token_type": "jwt",
-            "token_url": f"http://127.0.0.1:{server.server_port}", "credential_source": {"file": f"{tmp_path}/token"},
+            "token_url": f"https://127.0.0.1:{server.server_port}", "credential_source": {"file": f"{tmp_path}/token"},
         }  # fmt: skip
         (file := tmp_path / "federation.json").write_text(json.dumps(info))
         file.chmod(0o600)
         threading.Thread(target=server.handle_request, daemon=True).start()
-        assert provider(kms, file).wrap(KEY, BINDING)
+        monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(file))
+        credentials = GcpCkmsCredentials(credentials_file=str(file) if source == "credentials_file" else "")
+        assert ByProcess("gcpckms", {**PLACE, "endpoint": kms.address}, credentials).wrap(KEY, BINDING)
 
 
 def test_user_and_impersonated_credentials_are_parsed() -> None:
