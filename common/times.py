@@ -69,7 +69,8 @@ def _parse(text: str, now: datetime, *, local: bool) -> datetime:
     if zone is None and not local:
         raise InvalidTime("has no time zone: add Z, an offset such as +01:00, or a name such as Europe/Paris")
     if is_clock:
-        moment = datetime.combine(now.astimezone(zone).date(), moment.time())
+        days = timedelta(moment.day - 1)  # 24:00 is the end of the day
+        moment = datetime.combine(now.astimezone(zone).date() + days, moment.time())
     first, second = (moment.replace(tzinfo=zone, fold=fold).timestamp() for fold in (0, 1))
     if first != second:
         raise InvalidTime("is skipped or repeated when the clocks change: add an offset, such as +01:00")

@@ -75,3 +75,7 @@ def test_a_search_sends_a_local_time_with_its_zone_and_a_duration_unchanged(text
 def test_unknown_and_ambiguous_times_are_rejected(text: str) -> None:
     with pytest.raises(LocalError, match="-at"):
         parse_time(text, NOW, field="-at")
+
+
+def test_hour_24_is_the_end_of_today() -> None:
+    assert parse_time("24:00Z", NOW, field="-at") == datetime(2026, 3, 23, tzinfo=UTC)
