@@ -18,6 +18,7 @@ from holdfast.audit_devices.common.delivery import BatchRejected, Sender
 from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import reload_tls_context, tls_context, write_timeout_s
 from holdfast.common import http
+from holdfast.common.file_kinds import is_file
 from holdfast.common.path_threads import run_for_path
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text
@@ -195,7 +196,7 @@ def _authorization(path: str, destinations: Destinations) -> str:
     """Read the header's value. It is sent to a receiver that the API names, so it must not be another credential."""
     destinations.check_path(path, "authorization_file")
     try:
-        if not Path(path).is_file():
+        if not is_file(Path(path)):
             raise FileNotFoundError
         with Path(path).open(encoding="ascii") as file:
             value = file.read(2 * _AUTHORIZATION_BYTES_MAX).strip()

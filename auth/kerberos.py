@@ -11,7 +11,6 @@ MIT Kerberos parses the client's token in a separate process: see `common/gssapi
 
 from __future__ import annotations
 
-import base64
 import dataclasses
 import json
 import subprocess
@@ -36,6 +35,7 @@ from holdfast.auth.common.policy_mappings import POLICIES, is_normalized, last_g
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.settings import Settings
 from holdfast.common import gssapi
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import (
     Base64,
     Boolean,
@@ -234,7 +234,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     check_network(ctx, config.params)
     scheme, _, text = ctx.data["authorization"].strip().partition(" ")
     try:
-        token = base64.b64decode(text, validate=True)
+        token = decode_padded(text)
     except ValueError:
         token = b""
     if scheme.lower() != "negotiate" or not token:

@@ -19,6 +19,7 @@ from typing import Any, Self
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
+from holdfast.common.file_kinds import is_file, is_pipe
 
 DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
@@ -289,7 +290,7 @@ def has_tls_pipe(settings: Mapping[str, Any]) -> bool:
     """Return whether a TLS file can be read only once, which leaves nothing for a probe."""
     paths = filter(None, map(settings.get, ("ca_file", "client_cert_file", "client_key_file")))
     try:
-        return any(Path(path).is_fifo() for path in paths)
+        return any(is_pipe(Path(path)) for path in paths)
     except OSError:  # loading the file reports it
         return False
 
@@ -309,7 +310,7 @@ def find_certificates(text: str) -> list[str]:
 def read_ca_directory(directory: Path) -> str:
     """Return the PEM certificates in all files of a directory. Raises LocalError if there are none."""
     try:
-        texts = [path.read_text(errors="replace") for path in sorted(directory.rglob("*")) if path.is_file()]
+        texts = [path.read_text(errors="replace") for path in sorted(directory.rglob("*")) if is_file(path)]
     except OSError as problem:
         raise LocalError(f"cannot read the CA directory {directory}: {problem.strerror}.", field="tls") from None
     found = find_certificates("\n".join(texts))

@@ -24,6 +24,7 @@ import click
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LOOPBACK, LocalClusterError, LocalNode, PortTaken, free_ports
+from holdfast.common.file_kinds import exists
 
 SHARES_FILE = "INSECURE-shares.txt"
 ENVIRONMENT_FILE = "env.sh"
@@ -153,7 +154,7 @@ class Demo:
 
     def bring_up(self) -> None:
         """Initialize the cluster if necessary, unseal every node, run sample commands, and print instructions."""
-        if not self.shares_file.exists():
+        if not exists(self.shares_file):
             self._initialize()
         shares = self.shares_file.read_text().split()
         for node in self.cluster.nodes:
@@ -162,7 +163,7 @@ class Demo:
         print(f"{self.cluster.wait_serving(STARTUP_S).node_id} leads")
         self._enable_audit_log()
         for marker, arguments in self._setup_steps().items():
-            if marker.exists() and self._show(*arguments):
+            if exists(marker) and self._show(*arguments):
                 marker.unlink()
         self._show("kv", "get", "secret/myapp/db")
         self._show("operator", "raft", "list-peers")

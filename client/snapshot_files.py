@@ -11,6 +11,7 @@ from typing import BinaryIO
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private
+from holdfast.common.file_kinds import exists
 from holdfast.common.files import sync_directory
 from holdfast.proto import unseal_keys
 from holdfast.proto.snapshot_archive import extract
@@ -89,7 +90,7 @@ class NewFile:
 @contextlib.contextmanager
 def new_file(path: Path, *, replace: bool) -> Iterator[NewFile]:
     """Yield a private temporary file, which is removed on exit unless `keep` was called. Raises LocalError."""
-    if path.exists() and not replace:
+    if exists(path) and not replace:
         raise _exists(path)
     try:
         temporary = path.parent / f".{path.name}.{os.urandom(6).hex()}.partial"

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from holdfast.common.file_kinds import is_file
 from holdfast.proto.errors import FailedPrecondition
 
 _TEMPORARY_NAME = re.compile(r"\..+\.[0-9a-f]{16}")
@@ -54,7 +55,7 @@ def sync_directory(path: Path) -> None:
 def remove_temporary_files(directory: Path) -> None:
     """Remove what killed writers have left in a directory. No writer may be running. Raises OSError."""
     for path in directory.iterdir():
-        if _TEMPORARY_NAME.fullmatch(path.name) and path.is_file():
+        if _TEMPORARY_NAME.fullmatch(path.name) and is_file(path):
             path.unlink()
 
 
@@ -73,12 +74,3 @@ def _temporary_file(path: Path, content: bytes, mode: int | None) -> Iterator[Pa
         yield temporary
     finally:
         temporary.unlink(missing_ok=True)
-
-
-def exists(path: Path) -> bool:
-    """Return whether a file exists. Raises OSError if that is unknown, where `Path.exists` would return False."""
-    try:
-        path.stat()
-    except FileNotFoundError, NotADirectoryError, ValueError:  # ValueError: a name with a NUL
-        return False
-    return True

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 
+from holdfast.common.padded_base64 import decode_padded
+
 STANDARD = b"+/"
 URL_SAFE = b"-_"
 
@@ -20,5 +22,6 @@ def decode_unpadded(text: str, alphabet: bytes = URL_SAFE, *, strict: bool = Tru
 
     strict: reject other characters, instead of skipping them.
     """
-    padding = "=" * (-len(text) % 4) if strict else "=="  # skipped characters would falsify the count
-    return base64.b64decode(text + padding, alphabet, validate=strict)
+    if strict:
+        return decode_padded(text + "=" * (-len(text) % 4), alphabet)
+    return base64.b64decode(text + "==", alphabet)  # skipped characters would falsify the count

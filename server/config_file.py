@@ -20,6 +20,7 @@ import yaml
 from holdfast.cluster.seal.providers import credentials as provider_credentials
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
 from holdfast.common.empty_settings import EMPTY_SETTING, find_empty_settings
+from holdfast.common.file_kinds import is_directory, is_file
 from holdfast.common.insecure import FORBIDDEN
 from holdfast.common.yaml_loader import BoundedLoader, load_yaml
 from holdfast.gateways.http import settings as listener_settings
@@ -148,9 +149,9 @@ def load_vault_seal(path: Path, seal_type: str) -> tuple[dict[str, str], provide
 def _read_files(path: Path) -> dict[Path, str]:
     """Read a file or, as Vault does, a folder's .hcl and .json files in alphabetical order."""
     try:
-        if not path.is_dir():
+        if not is_directory(path):
             return {path: _read_text(path)}
-        names = sorted(file for file in path.iterdir() if file.suffix in (".hcl", ".json") and file.is_file())
+        names = sorted(file for file in path.iterdir() if file.suffix in (".hcl", ".json") and is_file(file))
         files = {file: _read_text(file) for file in names if not file.name.startswith((".", "#"))}
     except OSError as error:
         raise ConfigError(f"{error.filename or path}: cannot be read: {error.strerror or error}") from error

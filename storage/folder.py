@@ -16,7 +16,8 @@ import os
 from pathlib import Path
 from typing import BinaryIO
 
-from holdfast.common.files import exists, replace_file, sync_directory
+from holdfast.common.file_kinds import exists
+from holdfast.common.files import replace_file, sync_directory
 from holdfast.proto.errors import Corruption, FailedPrecondition, StorageFailed
 
 MARK = "holdfast-store"

@@ -43,7 +43,8 @@ from rocksdict import (
     WriteBatch,
 )
 
-from holdfast.common.files import exists, sync_directory
+from holdfast.common.file_kinds import exists
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import Corruption, FailedPrecondition, HoldfastError, StorageFailed
 from holdfast.storage import folder, wal
 from holdfast.storage.store import check_key, check_write

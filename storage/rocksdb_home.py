@@ -19,7 +19,8 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from holdfast.common.files import exists, sync_directory
+from holdfast.common.file_kinds import exists
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import NoSpace, StorageFailed
 from holdfast.storage.home import Files, Reception, digest_of_names
 from holdfast.storage.rocksdb import RocksStore

@@ -14,6 +14,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 
+from holdfast.common.file_kinds import is_directory
 from holdfast.common.path_threads import call_for_path
 from holdfast.proto.errors import FailedPrecondition
 
@@ -168,7 +169,7 @@ class _Root:
             status = real.stat()
         except OSError:
             return False
-        if status.st_nlink == 1 or real.is_dir():
+        if status.st_nlink == 1 or is_directory(real):
             return False
         files = (Path(directory, name) for directory, _, names in os.walk(self.path) for name in names)
         links = (file for file in files if _identity(file) == (status.st_dev, status.st_ino))

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.common.durations import parse_seconds
+from holdfast.common.file_kinds import is_file
 from holdfast.common.path_threads import run_for_path
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -45,7 +46,7 @@ def host_and_port(address: str, field: str) -> tuple[str, int]:
 def tls_context(ca_file: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the CAs in a file, or else the system's. Raises FailedPrecondition."""
     try:
-        if ca_file and not Path(ca_file).is_file():  # reading a pipe or a device could block the node
+        if ca_file and not is_file(Path(ca_file)):  # reading a pipe or a device could block the node
             raise FileNotFoundError
         context = client_context(cafile=ca_file or None)
     except OSError, ssl.SSLError:

@@ -4,7 +4,6 @@ cross-account roles.
 
 from __future__ import annotations
 
-import base64
 import re
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
@@ -24,6 +23,7 @@ from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.aws_regions import iam_region, sts_host
 from holdfast.common.insecure import Risk, url_risks
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
@@ -302,7 +302,7 @@ class _Certificates(Records[Certificate]):
         pem = ctx.data["aws_public_cert"]
         try:
             if "-----BEGIN" not in pem:
-                pem = base64.b64decode("".join(pem.split()), validate=True).decode()
+                pem = decode_padded("".join(pem.split())).decode()
             x509.load_pem_x509_certificate(pem.encode())
         except ValueError:
             raise InvalidArgument(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import functools
 import json
 import re
@@ -18,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 
 from holdfast.auth.aws import signed_message
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.padded_base64 import decode_padded
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):
@@ -59,7 +59,7 @@ def verify_document(data: Mapping[str, Any], certificates: Sequence[str]) -> Doc
 
 
 def _decoded(text: str) -> bytes:
-    return base64.b64decode("".join(text.split()), validate=True)
+    return decode_padded("".join(text.split()))
 
 
 def _has_signed(pem: str, presented: signed_message.Signed) -> bool:

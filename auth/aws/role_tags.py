@@ -20,6 +20,7 @@ import msgspec
 from holdfast.auth.aws.role import Role
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import Roles
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -215,7 +216,7 @@ def _requested_tag(ctx: HandlerContext) -> str:
     """Return the role tag in the request path."""
     text = ctx.fields["role_tag"]
     try:
-        return text if text.startswith("v1:") else base64.b64decode(text, validate=True).decode()
+        return text if text.startswith("v1:") else decode_padded(text).decode()
     except ValueError:
         raise InvalidArgument(
             "role_tag is neither a role tag nor valid base64", field="role_tag", details=UNDECODABLE

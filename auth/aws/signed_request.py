@@ -7,7 +7,6 @@ or to the STS endpoint of a region.
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -20,6 +19,7 @@ import msgspec
 from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.aws_regions import sts_host
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import Redacted
 
 SERVER_ID = "x-vault-aws-iam-server-id"
@@ -127,7 +127,7 @@ def caller_identity(endpoint: str, request: Signed) -> Principal | None:
 
 
 def _decoded(text: str) -> bytes:
-    return base64.b64decode(text, validate=True)
+    return decode_padded(text)
 
 
 def _headers(given: Any) -> Mapping[str, str]:

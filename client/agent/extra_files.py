@@ -8,6 +8,7 @@ from pathlib import Path
 from holdfast.client.agent import files
 from holdfast.client.agent.templates import FileWrite
 from holdfast.client.local_errors import LocalError
+from holdfast.common.file_kinds import is_file
 from holdfast.common.gotemplate.values import from_bytes
 
 
@@ -46,6 +47,6 @@ class ExtraFiles:
 
 def _read(path: Path) -> str:
     try:
-        return from_bytes(path.read_bytes()) if path.is_file() else ""
+        return from_bytes(path.read_bytes()) if is_file(path) else ""
     except OSError as error:
         raise LocalError(f"cannot append to {path}: {error.strerror}.", field="writeToFile") from None

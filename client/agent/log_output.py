@@ -11,6 +11,7 @@ from logging.handlers import BaseRotatingHandler
 from pathlib import Path
 
 from holdfast.client.agent.settings import LogSettings
+from holdfast.common.file_kinds import is_file
 
 _LEVELS = {"trace": "DEBUG", "debug": "DEBUG", "info": "INFO", "notice": "INFO", "warn": "WARNING", "err": "ERROR"}
 
@@ -41,7 +42,7 @@ class RotatingFile(BaseRotatingHandler):
 
     def shouldRollover(self, _record: logging.LogRecord) -> bool:  # noqa: N802
         """Return whether the file has reached its size or age limit."""
-        size, age_s = self._path.stat().st_size if self._path.is_file() else 0, time.monotonic() - self._opened_s
+        size, age_s = self._path.stat().st_size if is_file(self._path) else 0, time.monotonic() - self._opened_s
         return size > 0 and (0 < self._settings.rotate_bytes <= size or 0 < self._settings.rotate_s <= age_s)
 
     def doRollover(self) -> None:  # noqa: N802

@@ -18,6 +18,7 @@ from holdfast.client.agent.login import POD_TOKEN
 from holdfast.client.agent.proxy.settings import PersistSettings
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
+from holdfast.common.file_kinds import is_directory
 
 log = logging.getLogger("holdfast.agent")
 
@@ -41,7 +42,7 @@ class PersistentCache:
         """Return the saved state, if there is any. Raises LocalError with `exit_on_err`."""
         try:
             self._cipher(b"")
-            if not self._path.parent.is_dir():
+            if not is_directory(self._path.parent):
                 raise LocalError(f"{self._path.parent} is not a directory.")
         except LocalError as error:
             self._enabled = False

@@ -15,6 +15,7 @@ from holdfast.client.agent.certificates import stored_certificate
 from holdfast.client.agent.schedule import ROTATION_S, Value
 from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import LogicalResponse
+from holdfast.common.file_kinds import is_file
 from holdfast.common.gotemplate.values import StringMap, Struct
 from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import ENGINE_FAILURE, HoldfastError, NotFound, PermissionDenied, Unavailable, Unimplemented
@@ -94,7 +95,7 @@ class Sources:
         """Return the certificate in a destination file, unless it is due to be replaced."""
         content = ""
         with contextlib.suppress(OSError):
-            if Path(destination).is_file():
+            if is_file(Path(destination)):
                 content = Path(destination).read_text(errors="replace")
         stored = stored_certificate(content, dict(key[1]))
         if stored is None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from holdfast.client.config import ClientConfig, read_ca_directory
 from holdfast.client.transport.channels import credentials
 from holdfast.client.transport.http_tls import tls_context
+from holdfast.common.file_kinds import is_file
 
 
 class TlsFiles:
@@ -44,6 +45,6 @@ def _digests(config: ClientConfig) -> list[bytes]:
 
 def _digest(path: Path) -> bytes:
     try:  # a pipe can be read only once
-        return hashlib.sha256(path.read_bytes()).digest() if path.is_file() else b""
+        return hashlib.sha256(path.read_bytes()).digest() if is_file(path) else b""
     except OSError:
         return b""

@@ -24,6 +24,7 @@ from holdfast.client.config import CONTEXTS_DIRECTORY_NAME, checked_token
 from holdfast.client.contexts.model import NAME, Context, checked_name, parse_context
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
+from holdfast.common.file_kinds import exists
 
 _FILE_BYTES_MAX = 65_536
 _SHARING_RETRIES = 20
@@ -78,19 +79,19 @@ class ContextStore:
 
     def has_token_file(self, name: str) -> bool:
         """Return whether a token is stored, even one for another destination."""
-        return self._file("token", name).exists()
+        return exists(self._file("token", name))
 
     def save_token(self, context: Context, token: str) -> None:
         """Store a token for the destination of `context`, which is the one that the login used."""
         _write(self._file("token", context.name), {**context.destination(), "token": checked_token(token)})
-        if not self._file("context", context.name).exists():
+        if not exists(self._file("context", context.name)):
             self.remove_token(context.name)
             raise LocalError(f"the context {context.name} was deleted, so the token was not stored.", field="context")
 
     def remove_token(self, name: str) -> bool:
         """Remove a context's token, and return whether there was one."""
         removed = _remove(self._file("token", name))
-        if not (removed or self._file("context", name).exists()):
+        if not (removed or exists(self._file("context", name))):
             raise _unknown(name)
         return removed
 

@@ -25,6 +25,7 @@ from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local.node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
 from holdfast.client.operator_results import InitResult
 from holdfast.client.system import signals
+from holdfast.common.file_kinds import exists
 from holdfast.common.files import replace_file
 from holdfast.common.tls import client_context
 
@@ -92,7 +93,7 @@ class LocalCluster:
     @staticmethod
     def exists(directory: Path) -> bool:
         """Return whether `create` completed in this directory."""
-        return (directory / MANIFEST).exists()
+        return exists(directory / MANIFEST)
 
     @property
     def certs_dir(self) -> Path:

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from holdfast.client.system import signals
 from holdfast.client.system.parent_watch import kill_on_exit
+from holdfast.common.file_kinds import exists
 
 LOOPBACK = "127.0.0.1"
 PORTS = range(22_000, 32_000)
@@ -235,6 +236,6 @@ class LocalNode:
 
     def log_tail(self, lines: int = 15) -> str:
         """Return the last lines of the node's log."""
-        if not self.log_file.exists():
+        if not exists(self.log_file):
             return ""
         return "\n".join(self.log_file.read_text(errors="replace").splitlines()[-lines:])

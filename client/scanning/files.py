@@ -13,6 +13,7 @@ from pathlib import Path
 
 from holdfast.client.scanning.text import text_of
 from holdfast.client.system.programs import find_installed
+from holdfast.common.file_kinds import is_directory, is_file, is_symlink
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 """The size of the largest file that is scanned."""
@@ -36,7 +37,7 @@ class Files:
     def texts(self, root: Path) -> Iterator[tuple[Path, str]]:
         """Yield each text file at or under a path, with its content. Raises OSError if the path does not exist."""
         root.stat()
-        for path in [root] if not root.is_dir() else self._below(root):
+        for path in [root] if not is_directory(root) else self._below(root):
             if any(fnmatchcase(path.as_posix(), pattern) or path.match(pattern) for pattern in self.exclude):
                 self.left_out["excluded"] += 1
             elif (text := self._text(path)) is not None:
@@ -44,7 +45,7 @@ class Files:
 
     def _text(self, path: Path) -> str | None:
         try:
-            if not path.is_file():
+            if not is_file(path):
                 return None
             if path.stat().st_size > FILE_BYTES_MAX:
                 self.left_out[f"larger than {FILE_BYTES_MAX // 1024**2} MiB"] += 1
@@ -62,13 +63,13 @@ class Files:
         if names is None:
             for place, folders, files in os.walk(folder):
                 folders[:] = sorted(set(folders) - {".git"})
-                yield from (path for name in sorted(files) if not (path := Path(place, name)).is_symlink())
+                yield from (path for name in sorted(files) if not is_symlink(path := Path(place, name)))
             return
         for name in names:
             path = folder / name
-            if path.is_symlink():
+            if is_symlink(path):
                 continue  # the target is scanned at its own location
-            if path.is_dir():
+            if is_directory(path):
                 yield from self._below(path)  # a nested repository
             else:
                 yield path

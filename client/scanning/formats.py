@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import tomllib
@@ -12,6 +11,8 @@ from pathlib import PurePath
 from xml.parsers import expat
 
 import yaml
+
+from holdfast.common.padded_base64 import decode_padded
 
 TEXT_CHARS_MAX = 1024 * 1024
 """The length of the longest text that is parsed."""
@@ -259,7 +260,7 @@ def _yaml_setting(name: str, node: yaml.ScalarNode, parent: yaml.Node, *, in_bas
         return replace(setting, name=variable[1], value=node.value[variable.end() :], start=start + variable.end())
     if in_base64 or kind == "binary":
         try:
-            return replace(setting, value=base64.b64decode("".join(node.value.split()), validate=True).decode())
+            return replace(setting, value=decode_padded("".join(node.value.split())).decode())
         except ValueError:
             return replace(setting, ambiguity="it is not base64-encoded UTF-8 text")
     if kind != "str" and not re.fullmatch(r"[1-9][0-9]*", node.value):

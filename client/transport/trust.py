@@ -8,6 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from holdfast.client.config import find_certificates
+from holdfast.common.file_kinds import is_file
 
 GRPC_ROOTS_VARIABLE = "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"
 
@@ -50,6 +51,6 @@ def _system_roots() -> list[str]:
 
 def _read(path: str) -> list[str]:
     try:
-        return find_certificates(Path(path).read_text(errors="replace")) if Path(path).is_file() else []
+        return find_certificates(Path(path).read_text(errors="replace")) if is_file(Path(path)) else []
     except OSError:
         return []

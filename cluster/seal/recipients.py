@@ -6,7 +6,6 @@ stack traces. The OpenPGP library judges a key by the system clock, so this modu
 
 from __future__ import annotations
 
-import base64
 import binascii
 import re
 from collections.abc import Sequence
@@ -16,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 
 KEY_CHARS_MAX = 64 * 1024
@@ -167,7 +167,7 @@ def _decode_key(key: str) -> bytes:
     if b"-----BEGIN" in raw:
         return raw[raw.index(b"-----BEGIN") :]
     try:
-        return base64.b64decode(b"".join(raw.split()), validate=True)
+        return decode_padded(b"".join(raw.split()))
     except binascii.Error:
         return b""
 

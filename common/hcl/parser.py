@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import base64
 import json
 from typing import Any, NamedTuple
 
 from holdfast.common.hcl.lexer import Token, heredoc_value, reject, tokenize
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.proto.errors import InvalidArgument
 
 TEXT_BYTES_MAX = 256 * 1024
@@ -44,7 +44,7 @@ class Body(NamedTuple):
 def plain(value: str) -> str:
     """Decode a document that was sent in base64, or return it unchanged. HCL itself is never valid base64."""
     try:
-        return base64.b64decode(value, validate=True).decode()
+        return decode_padded(value).decode()
     except ValueError:  # includes binascii.Error and UnicodeDecodeError
         return value
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import json
 from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.mounts.table import BinaryPlugin, Kind, Mount
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.request import Login, NewLease, Operation, RawBody, Response, TokenType
@@ -237,7 +237,7 @@ def _raw_body(data: Mapping[str, Any], headers: tuple[tuple[str, str], ...]) -> 
     if not (isinstance(status, int) and 200 <= status <= 599 and isinstance(text, str)):
         raise plugin_error("the plugin returned an invalid HTTP response", 500)
     try:
-        body = base64.b64decode(text, validate=True)  # Go encodes bytes so, and strings as they are
+        body = decode_padded(text)  # Go encodes bytes so, and strings as they are
     except ValueError:
         body = text.encode(errors="replace")
     headers += tuple((name, _header(data[key])) for key, name in _RAW_HEADERS.items() if key in data)

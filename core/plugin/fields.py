@@ -19,6 +19,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from holdfast.common.blank_lists import is_blank_list
 from holdfast.common.durations import parse_seconds
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE
 from holdfast.core.plugin.internal.labels import label_of
 from holdfast.core.plugin.presentation import Format, Reference
@@ -430,7 +431,7 @@ class Base64(Field):
                 value = value.replace("\r", "").replace("\n", "")
             if len(value) > (self.bytes_max + 2) // 3 * 4:
                 raise ValueError
-            decoded = base64.b64decode(value, validate=True)
+            decoded = decode_padded(value)
         except ValueError, binascii.Error:
             # Not chained: the cause may quote the value.
             raise InvalidArgument(

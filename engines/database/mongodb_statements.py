@@ -5,7 +5,6 @@ As in Vault, keys are case-insensitive, and null is the same as an omitted value
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import re
 from collections.abc import Sequence
@@ -13,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.proto.errors import InvalidArgument
 
 ADMIN = "admin"
@@ -66,7 +66,7 @@ def parse_revocation(statements: Sequence[str]) -> str:
 def parse_write_concern(text: str) -> dict[str, Any]:
     """Convert `write_concern`, which may be in base64, to MongoDB's format. Raises InvalidArgument."""
     with contextlib.suppress(ValueError):
-        text = base64.b64decode(re.sub(r"[\r\n]", "", text), validate=True).decode()
+        text = decode_padded(re.sub(r"[\r\n]", "", text)).decode()
     concern = _decode(text, _WriteConcern, "write_concern", '{"wmode": "majority", "wtimeout": 5000}')
     if not all(0 <= number < 2**31 for number in (concern.w, concern.wtimeout)):
         raise InvalidArgument("w and wtimeout in write_concern must be from 0 to 2147483647", field="write_concern")

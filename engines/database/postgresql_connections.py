@@ -18,6 +18,7 @@ from weakref import WeakKeyDictionary
 import psycopg
 from psycopg import conninfo, errors, pq
 
+from holdfast.common.file_kinds import exists, is_directory, is_file
 from holdfast.common.memory_file import memory_file
 from holdfast.common.network.address_file import is_numeric
 from holdfast.common.network.connect import find_reachable, is_too_old
@@ -392,7 +393,7 @@ def _is_special_file(name: str) -> bool:
         if Path(os.path.realpath(part)).parts[1:2] in (("proc",), ("sys",)):
             return True
     try:
-        return path.exists() and not (path.is_file() or path.is_dir())
+        return exists(path) and not (is_file(path) or is_directory(path))
     except OSError:  # libpq cannot read it either
         return False
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import re
 from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.engines.database.mongodb_statements import find_user_databases
 from holdfast.proto.errors import InvalidArgument
 
@@ -34,7 +34,7 @@ def decode_statements(texts: Sequence[str]) -> list[str]:
 
 def _from_base64(text: str) -> str:
     with contextlib.suppress(ValueError):
-        decoded = base64.b64decode(re.sub(r"[\r\n]", "", text.strip()), validate=True).decode()
+        decoded = decode_padded(re.sub(r"[\r\n]", "", text.strip())).decode()
         if "".join(decoded.split()).isprintable():  # a single SQL keyword can also be valid base64
             return decoded
     return text

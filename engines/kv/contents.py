@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.common.json_codec import loads, parse_object
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.proto.errors import InvalidArgument
@@ -70,7 +71,7 @@ def _parse_or_wrap(text: bytes) -> dict[str, Any]:
 
 def _decode_base64_or_keep(value: str) -> str | bytes:
     try:
-        return base64.b64decode(value, validate=True)
+        return decode_padded(value)
     except ValueError, binascii.Error:
         return value
 

@@ -5,7 +5,6 @@ The LDIF is parsed before values are substituted, so a password can contain any 
 
 from __future__ import annotations
 
-import base64
 import binascii
 import re
 from collections import deque
@@ -15,6 +14,7 @@ from typing import NoReturn
 
 import msgspec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.proto.errors import InvalidArgument
 
@@ -74,7 +74,7 @@ def decode_if_base64(text: str) -> str:
     if ":" in text:
         return text
     try:
-        return base64.b64decode("".join(text.split()), validate=True).decode()
+        return decode_padded("".join(text.split())).decode()
     except binascii.Error, ValueError:
         return text
 
@@ -96,7 +96,7 @@ def render(entries: Sequence[Entry], facts: usernames.TemplateData, field: str) 
     def value(of: Value, facts: usernames.TemplateData = facts) -> bytes:
         text = usernames.filled(of.template, facts)
         try:
-            return base64.b64decode(text, validate=True) if of.encoded else text.encode()
+            return decode_padded(text) if of.encoded else text.encode()
         except binascii.Error, ValueError:
             _reject(field, "has a base64 value that is not valid base64")
 

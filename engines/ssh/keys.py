@@ -12,6 +12,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import Field
 from holdfast.core.plugin.fields import Integers, coerce_map
 from holdfast.core.plugin.helpers.crypto import private_keys
@@ -142,7 +143,7 @@ def read_public(text: str) -> SshPublicKey:
     words = text.split()
     try:
         if len(words) == 1:
-            words = _line(base64.b64decode(words[0], validate=True)).split()
+            words = _line(decode_padded(words[0])).split()
         key = serialization.load_ssh_public_key(" ".join(words).encode())
     except ValueError, UnsupportedAlgorithm:
         key = None

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from holdfast.common import json_codec
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import MALFORMED
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
@@ -110,7 +111,7 @@ def decode_backup(text: str, key_id: str) -> tuple[str, Key, dict[int, Material]
     backup.
     """
     try:
-        document = json_codec.loads(base64.b64decode("".join(text.split()), validate=True))
+        document = json_codec.loads(decode_padded("".join(text.split())))
         name, key, secrets = _decode_policy(document["policy"], document["archived_keys"]["keys"], key_id)
         return name, msgspec.msgpack.decode(msgspec.msgpack.encode(key), type=Key), secrets  # validates field types
     except InvalidArgument as error:
@@ -237,10 +238,10 @@ def _decode_version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str
                 "the key uses the convergent nonces of Vault 0.6.1: rotate the key in Vault and rewrap its ciphertexts"
             )
     secret, public = _decode_key_pair(kind, entry)
-    hmac_key = base64.b64decode(entry["hmac_key"] or "", validate=True)
+    hmac_key = decode_padded(entry["hmac_key"] or "")
     if kind.family is not Family.HMAC and len(hmac_key) < HMAC_BYTES_MIN:
         raise InvalidArgument("a key version has no HMAC key")
-    chain = tuple(base64.b64decode(certificate, validate=True) for certificate in entry.get("certificate_chain") or ())
+    chain = tuple(decode_padded(certificate) for certificate in entry.get("certificate_chain") or ())
     chain_pem(chain)  # raises for an invalid certificate
     version = Version(
         created=datetime.fromisoformat(entry["time"]),
@@ -273,9 +274,9 @@ def _decode_key_pair(kind: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, by
         case Family.RSA:
             loaded = rsa.RSAPublicNumbers(entry["rsa_public_key"]["E"], entry["rsa_public_key"]["N"]).public_key()
         case Family.ED25519 if not entry.get("key"):
-            return b"", public_key(kind, base64.b64decode(entry["public_key"], validate=True)).public_bytes_raw()
+            return b"", public_key(kind, decode_padded(entry["public_key"])).public_bytes_raw()
         case _:
-            secret = base64.b64decode(entry["key"], validate=True)
+            secret = decode_padded(entry["key"])
             secret = secret[:32] if kind.family is Family.ED25519 else secret
             if kind.family in (Family.AEAD, Family.HMAC):
                 return read_private(kind, secret), b""

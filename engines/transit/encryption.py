@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Integer, Operation, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull, not_null
 from holdfast.core.plugin.helpers.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
@@ -208,7 +209,7 @@ class _CipherCache:
         self._key.check_use(version, attributes.DECRYPT, self._ctx.now)
         _reject_nonce(item)
         try:
-            ciphertext = base64.b64decode(text, validate=True)
+            ciphertext = decode_padded(text)
         except ValueError, binascii.Error:
             raise InvalidArgument("ciphertext must be base64 after its version prefix", field="ciphertext") from None
         return await (await self._version(version)).decrypt(

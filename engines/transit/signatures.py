@@ -13,6 +13,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.crypto.jose import from_jws, to_jws
@@ -129,7 +130,7 @@ def decode_signature(text: str, form: SignatureOptions) -> bytes:
     try:
         if form.marshaling == JWS:
             return decode_unpadded(text)
-        return base64.b64decode(text, validate=True)
+        return decode_padded(text)
     except ValueError, binascii.Error:
         raise InvalidArgument(
             f"signature must be base64{'url' if form.marshaling == JWS else ''} after its version prefix:"

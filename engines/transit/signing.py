@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull, not_null
 from holdfast.core.plugin.helpers.batches import answer, with_batch
@@ -216,7 +217,7 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
         key.check_readable(version, "hmac")
         key.check_use(version, attributes.VERIFY, ctx.now)
         try:
-            supplied = base64.b64decode(text, validate=True)
+            supplied = decode_padded(text)
         except ValueError, binascii.Error:
             raise InvalidArgument("hmac must be base64 after its version prefix", field="hmac") from None
         digest = await _hmac(hsm, key, secrets, version, item["input"] or b"", algorithm)

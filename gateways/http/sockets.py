@@ -10,6 +10,7 @@ import socket
 from pathlib import Path
 from typing import Any
 
+from holdfast.common.file_kinds import is_socket
 from holdfast.common.network.race import socket_address
 from holdfast.common.network.resolver import resolve_listener
 from holdfast.gateways.http.settings import ListenerSettings
@@ -67,7 +68,7 @@ def _to_id_or_name(owner: str) -> Any:
 
 
 def _remove_stale_socket(path: Path) -> None:
-    if not path.is_socket():
+    if not is_socket(path):
         return
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)

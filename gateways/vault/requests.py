@@ -13,6 +13,7 @@ from urllib.parse import unquote_plus
 import msgspec
 
 from holdfast.common.json_codec import parse_object, request_bytes_max
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
@@ -180,7 +181,7 @@ def with_basic(request: VaultRequest, authorization: str) -> VaultRequest:
     if request.route not in _OIDC_TOKEN:
         return request
     try:
-        name, colon, secret = base64.b64decode(authorization[6:], validate=True).decode().partition(":")
+        name, colon, secret = decode_padded(authorization[6:]).decode().partition(":")
     except ValueError:
         colon = name = secret = ""
     if not colon:

@@ -19,7 +19,8 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from holdfast.common.clock import is_ahead
-from holdfast.common.files import exists, save_file
+from holdfast.common.file_kinds import exists
+from holdfast.common.files import save_file
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.certificates import pki
 from holdfast.server.config import GENERATED_SECRET, ConfigError, NodeConfig

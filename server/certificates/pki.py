@@ -20,7 +20,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from holdfast.common.files import create_file, exists, save_file
+from holdfast.common.file_kinds import exists
+from holdfast.common.files import create_file, save_file
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 CA_DAYS = 3650

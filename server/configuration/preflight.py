@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from cryptography.x509.oid import NameOID
 
 from holdfast.common.file_copies import FileCopies
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists, is_directory
 from holdfast.server import plugins
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.certificates import peer as peer_certificates
@@ -134,7 +134,7 @@ def _read(files: TlsCopies, name: str, field: str) -> bytes:
 def _check_data_dir(folder: Path, field: str) -> None:
     """Check that the data folder is writable, or can be created."""
     if exists(folder):
-        if not folder.is_dir():
+        if not is_directory(folder):
             raise ConfigError(f"{field}: {folder} is not a folder")
         if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
             raise ConfigError(f"{field}: {folder} is not writable by this user")

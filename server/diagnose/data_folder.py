@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists, is_directory
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.diagnose.locks import held_by_a_process
 from holdfast.server.process.setup import describe_ownership_repair, find_foreign_file
@@ -30,7 +30,7 @@ def check_data_folder(context: Context) -> Iterator[Finding]:
     """Check the data folder, or its nearest existing parent if it does not exist yet."""
     folder = context.data_dir
     yield (finding := check_folder(folder))
-    existing = next(path for path in (folder, *folder.parents) if path.is_dir())
+    existing = next(path for path in (folder, *folder.parents) if is_directory(path))
     yield check_space(existing)
     yield check_file_system(file_system(existing), folder)
     if finding.result != "fail":
@@ -50,7 +50,7 @@ def check_folder(folder: Path) -> Finding:
                 f"create the folder: mkdir {folder}",
             )
         return passed(check, f"{folder} will be created at the first start")
-    if not folder.is_dir():
+    if not is_directory(folder):
         return failed(check, f"{folder} is not a folder", "correct data_dir")
     status = folder.stat()
     if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):

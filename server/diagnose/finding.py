@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.server.config import NodeConfig, parse_address
 from holdfast.server.diagnose.locks import held_by_a_process
 from holdfast.server.diagnose.node_status import NodeStatus, ask

@@ -11,7 +11,7 @@ from pathlib import Path
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, FrameDecoder
 from holdfast.cluster.peer.session import Opening
 from holdfast.cluster.peer.tls import Kind, PeerTls, load_contexts
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import binds, parse_address

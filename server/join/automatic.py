@@ -14,7 +14,7 @@ import structlog
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.common.network.resolver import NODE_NAMES
 from holdfast.proto.errors import (
     AlreadyExists,

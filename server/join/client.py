@@ -26,7 +26,7 @@ from cryptography.x509.oid import NameOID
 from google.rpc import error_details_pb2  # type: ignore[import-untyped]
 from grpc_status import rpc_status
 
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.common.network.connect import open_socket, tls_handshake
 from holdfast.common.network.libraries import grpc_target
 from holdfast.common.tls import describe_failure

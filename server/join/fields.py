@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import binascii
 import ipaddress
 from collections.abc import Mapping
@@ -12,6 +11,7 @@ from typing import Any, ClassVar
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import Texts
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.config import NODE_ID_PATTERN, NODE_ID_RULE, Address, parse_address
@@ -65,7 +65,7 @@ def secret_of(data: Mapping[str, Any]) -> bytes:
 def public_key_of(data: Mapping[str, Any]) -> ec.EllipticCurvePublicKey:
     """Return the CSR's public key after verifying the CSR's signature. Raises InvalidArgument."""
     try:
-        request = x509.load_der_x509_csr(base64.b64decode(data["certificate_request"], validate=True))
+        request = x509.load_der_x509_csr(decode_padded(data["certificate_request"]))
         genuine, key = request.is_signature_valid, request.public_key()
     except ValueError, TypeError, binascii.Error:
         raise InvalidArgument("cannot parse the CSR", field="certificate_request") from None

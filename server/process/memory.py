@@ -26,6 +26,7 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
+from holdfast.common.file_kinds import exists
 from holdfast.server.config import ConfigError
 
 MemoryLock = Literal["auto", "on", "off"]
@@ -141,7 +142,7 @@ def has_lock_capability() -> bool:
 def swap_is_on() -> bool:
     """Return whether the system has swap space, or True if that cannot be determined."""
     swaps = Path("/proc/swaps")
-    return not swaps.exists() or len(swaps.read_text().splitlines()) > 1
+    return not exists(swaps) or len(swaps.read_text().splitlines()) > 1
 
 
 def overwrite_freed_memory_soon() -> None:

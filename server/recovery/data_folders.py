@@ -24,7 +24,7 @@ from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.recovery import Plan, Survivor
 from holdfast.cluster.raft.snapshot_install import reconcile
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, Fatal, InvalidArgument
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
 from holdfast.server.config import parse_address

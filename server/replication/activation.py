@@ -16,6 +16,7 @@ from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, 
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
 from holdfast.common.file_copies import FileCopies
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.tls import client_context
 from holdfast.core.audit.table import Device
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
@@ -107,7 +108,7 @@ def pack(message: ActivationRequest | ActivationResponse) -> str:
 def unpack(text: str) -> ActivationRequest:
     """Decode a secondary's request. Raises InvalidArgument."""
     try:
-        return msgspec.msgpack.decode(base64.b64decode(text, validate=True), type=ActivationRequest)
+        return msgspec.msgpack.decode(decode_padded(text), type=ActivationRequest)
     except (binascii.Error, ValueError, *MALFORMED):
         raise InvalidArgument(
             "request is not a valid activation request from a secondary cluster", field="request"

@@ -24,6 +24,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import PendingKey, wrap
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, OutcomeUnknown
 from holdfast.server.config import parse_address
 from holdfast.server.replication import activation, secondary_token
@@ -247,7 +248,7 @@ def _check_related(history: Sequence[Epoch], required_epochs: Sequence[str], sec
 
 def _decode_public_key(public_key: str) -> bytes:
     try:
-        key = base64.b64decode("".join(public_key.split()), validate=True)
+        key = decode_padded("".join(public_key.split()))
     except binascii.Error, ValueError:
         key = b""
     if len(key) != KEY_BYTES:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO
 
 from holdfast.common.content_digest import content_digest
+from holdfast.common.file_kinds import exists, is_file
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.vault import Rejected, Vault
@@ -47,7 +48,7 @@ class Backup:
                 "Vault has no Raft snapshots: back up its storage, for example with `consul snapshot save`, and pass"
                 " that file with -vault-backup"
             )
-        if not os.access(self.file.parent, os.W_OK) or (self.file.exists() and not self.file.is_file()):
+        if not os.access(self.file.parent, os.W_OK) or (exists(self.file) and not is_file(self.file)):
             return f"{self.file} cannot be created: pass another file with -vault-backup"
         return ""
 

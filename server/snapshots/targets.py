@@ -19,7 +19,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
-from holdfast.common.files import exists, sync_directory
+from holdfast.common.file_kinds import exists
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata
 

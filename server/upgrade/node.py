@@ -10,6 +10,7 @@ from typing import Any, Protocol, cast
 
 from holdfast.cluster.seal.providers.declarations import read_declarations
 from holdfast.common.durations import parse_seconds
+from holdfast.common.file_kinds import is_directory
 from holdfast.core.audit import table
 from holdfast.core.plugin.internal.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
@@ -35,7 +36,7 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
         return {"errors": str(error).splitlines()}
     names = ("default_ttl", "transit_seals", "public_metrics", "quorum_loss")
     settings: dict[str, list[str]] = {name: [] for name in names}
-    if file.is_dir() or vault_config.is_vault_config(file, file.read_text(encoding="utf-8")):
+    if is_directory(file) or vault_config.is_vault_config(file, file.read_text(encoding="utf-8")):
         settings = _translated_settings(config)
     seals = read_declarations(config.seal.provider_keys, config.seal.providers)
     return {

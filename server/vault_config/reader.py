@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from holdfast.common import sockaddr
 from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 from holdfast.proto.errors import InvalidArgument

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from holdfast.common.files import exists
+from holdfast.common.file_kinds import exists
 from holdfast.common.insecure import is_loopback
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.certificates.pki import issued_by

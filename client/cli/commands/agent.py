@@ -18,6 +18,7 @@ from holdfast.client.config import ClientConfig, lookup, read_ca_directory
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
+from holdfast.common.file_kinds import is_directory
 
 if TYPE_CHECKING:
     from holdfast.client.agent.settings import AgentSettings, LogSettings
@@ -158,7 +159,7 @@ def _log_settings(app: App, configured: LogSettings, flags: Mapping[str, Any]) -
 
 def _files(path: Path) -> list[Path]:
     """Return a file, or the configuration files in a directory."""
-    if not path.is_dir():
+    if not is_directory(path):
         return [path]
     return sorted(file for file in path.iterdir() if file.suffix in (".hcl", ".json") and not file.name.startswith("."))
 

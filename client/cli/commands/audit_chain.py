@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
+from holdfast.common.file_kinds import is_file
 
 LINE_BYTES_MAX = 32 * 1024 * 1024
 
@@ -264,7 +265,7 @@ def verify_files(files: Sequence[Path], *, mixed: bool = False) -> Chains:
     chains = _verify_in_order(files, mixed=mixed)
     if not chains.problems:
         return chains
-    if not all(file.is_file() for file in files):  # a pipe can be read only once
+    if not all(is_file(file) for file in files):  # a pipe can be read only once
         return chains
     ordered = sorted(files, key=_find_position)
     if ordered == list(files):

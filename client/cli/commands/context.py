@@ -19,6 +19,7 @@ from holdfast.client.contexts import model
 from holdfast.client.contexts.selection import find_cluster_variables
 from holdfast.client.contexts.store import ContextStore
 from holdfast.client.local_errors import LocalError
+from holdfast.common.file_kinds import is_file
 
 _NOT_STORED = {
     "token": "-token. Store a token with `holdfast login -context=NAME`",
@@ -67,7 +68,7 @@ def set_(app: App, name: str) -> None:
     flags = {setting: app.settings.get(setting) for setting in model.SETTINGS}
     defined = model.parse_context(name, flags, Path.cwd())
     for setting in model.FILE_SETTINGS:
-        if (path := defined.settings.get(setting)) and not path.is_file():
+        if (path := defined.settings.get(setting)) and not is_file(path):
             raise LocalError(f"{path} is not a file. A context stores the path, so it must exist.", field=setting)
     if has_stray_slash(namespace := app.settings.get("namespace", "")):
         problem, advice = describe_stray_slash("-namespace", namespace, instead_of_nothing="omit -namespace")

@@ -17,6 +17,7 @@ from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
+from holdfast.common.file_kinds import is_file
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -90,7 +91,7 @@ def find_holdfastd() -> str:
     """Return the path of `holdfastd`. Raises LocalError if the server is not installed."""
     require_unix("this command runs `holdfastd`, which")
     command = Path(sys.executable).with_name("holdfastd")
-    executable = str(command) if command.is_file() else shutil.which("holdfastd")
+    executable = str(command) if is_file(command) else shutil.which("holdfastd")
     if executable is None or not installation.has_node():
         raise LocalError(f"only the client is installed here. {installation.how_to_install('server')}")
     return executable

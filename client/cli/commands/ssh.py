@@ -20,6 +20,7 @@ from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.config import lookup
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import programs, signals
+from holdfast.common.file_kinds import exists
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ def _find_key_pair(home: Path, private: str | None, public: str | None) -> tuple
         private = public.removesuffix(".pub")
     if not private:
         defaults = [f"~/.ssh/{name}" for name in _DEFAULT_KEYS]
-        private = next((path for path in defaults if _expand(home, f"{path}.pub").exists()), defaults[0])
+        private = next((path for path in defaults if exists(_expand(home, f"{path}.pub"))), defaults[0])
     return _expand(home, private), _expand(home, public or f"{private}.pub")
 
 

@@ -13,6 +13,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.local_errors import LocalError
+from holdfast.common.padded_base64 import decode_padded
 
 if TYPE_CHECKING:
     from holdfast.client.cli.requests.api_client import ApiClient
@@ -122,6 +123,6 @@ def _read(text: str) -> bytes:
         )
         return der
     try:
-        return base64.b64decode("".join(text.split()), validate=True)
+        return decode_padded("".join(text.split()))
     except ValueError, binascii.Error:
         raise LocalError("the key is neither base64 nor PEM.", field="key") from None

@@ -22,6 +22,7 @@ from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.argv import Vocabulary, normalize
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
+from holdfast.common.file_kinds import exists
 
 # Parsing of a partial command line, and shell quoting of candidates.
 
@@ -152,7 +153,7 @@ def install(environment: Mapping[str, str], home: Path) -> list[Path]:
     """
     written = []
     for shell, (script, start_up) in _shell_files(environment, home).items():
-        if not (start_up.exists() or Path(environment.get("SHELL", "")).name == shell):
+        if not (exists(start_up) or Path(environment.get("SHELL", "")).name == shell):
             continue
         script.parent.mkdir(parents=True, exist_ok=True)
         script.write_text(SCRIPTS[shell])
@@ -169,7 +170,7 @@ def uninstall(environment: Mapping[str, str], home: Path) -> list[Path]:
     """Undo `install`, and return the files removed or changed."""
     changed = []
     for shell, (script, start_up) in _shell_files(environment, home).items():
-        if script.exists():
+        if exists(script):
             script.unlink()
             changed.append(script)
         if shell != "fish" and _line(script) in (text := _text(start_up)):
@@ -194,7 +195,7 @@ def _line(script: Path) -> str:
 
 
 def _text(path: Path) -> str:
-    return path.read_text() if path.exists() else ""
+    return path.read_text() if exists(path) else ""
 
 
 def set_up(app: App, *, installing: bool) -> None:

@@ -15,6 +15,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.dialects.kv import KvDialect
 from holdfast.client.cli.kv.output_file import create_output
 from holdfast.client.local_errors import LocalError
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.proto.errors import FailedPrecondition
 
 _KEY = "value_base64"
@@ -56,7 +57,7 @@ def save_binary(app: App, secret: KvDialect, *, version: int, name: str, force: 
 def _decode(data: Mapping[str, Any]) -> bytes:
     try:
         if data.keys() == {_KEY}:
-            return base64.b64decode(data[_KEY], validate=True)
+            return decode_padded(data[_KEY])
     except TypeError, ValueError:
         pass
     raise FailedPrecondition(f"the secret is not a binary file, whose only key is {_KEY}. Read it without -binary.")

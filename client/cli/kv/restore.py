@@ -18,6 +18,7 @@ from holdfast.client.cli.kv.folders.options import recursive_option
 from holdfast.client.cli.kv.pages import count_secrets, pages, preview_option, select_paths
 from holdfast.client.cli.output.errors import Declined
 from holdfast.client.cli.output.formats import Format, plain, table, timestamp
+from holdfast.common.file_kinds import is_file
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:
@@ -87,7 +88,7 @@ def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags:
     parameters: dict[str, Any] = {"path": path, "at": moment, "snapshot": snapshot}
     parameters |= {name: True for name in ("keep_newer", "recover_destroyed") if flags[name]}
     report = _Report()
-    if snapshot not in ("auto", "none") and Path(snapshot).is_file():
+    if snapshot not in ("auto", "none") and is_file(Path(snapshot)):
         with app.grpc_client(namespace="") as client:  # only the root namespace accepts an upload
             parameters["snapshot"] = client.snapshots.load(snapshot)
     with app.grpc_client() as client:

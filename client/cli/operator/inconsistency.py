@@ -13,6 +13,7 @@ from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.operation_token_option import operation_token_parameter, optional_operation_token
 from holdfast.client.cli.output.formats import plain, table
+from holdfast.common.file_kinds import is_file
 
 _PATH = "sys/inconsistencies"
 
@@ -78,7 +79,7 @@ def restore(app: App, report_id: str, snapshot: str, dr_operation_token: str, *,
     """
     parameters = operation_token_parameter(dr_operation_token, required=False)
     app.confirm("The record returns to its state in the snapshot, without any later change.", yes=yes)
-    if Path(snapshot).is_file():
+    if is_file(Path(snapshot)):
         with app.grpc_client() as client:
             snapshot = client.snapshots.load(snapshot)
     result: Mapping[str, Any] = {"loading": True}

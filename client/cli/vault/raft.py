@@ -15,6 +15,7 @@ from holdfast.client.cli.output.formats import Format
 from holdfast.client.cli.vault.client import Request
 from holdfast.client.cli.vault.output import columns, key_values, show, show_secret
 from holdfast.client.local_errors import LocalError
+from holdfast.common.file_kinds import exists, is_directory, is_file
 
 if TYPE_CHECKING:
     from holdfast.client.cli.app import App
@@ -92,7 +93,7 @@ class VaultRaft(Dialect):
         if str(file) in ("-", "/dev/stdout"):
             download(sys.stdout.buffer.write)
             return
-        if file.exists() and not (file.is_file() or file.is_dir()):  # a pipe or a device must not be replaced
+        if exists(file) and not (is_file(file) or is_directory(file)):  # a pipe or a device must not be replaced
             try:
                 with file.open("wb") as stream:
                     download(stream.write)

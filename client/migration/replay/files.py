@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Any, cast
 
 from holdfast.client.local_errors import LocalError
+from holdfast.common.file_kinds import is_pipe
 
 STANDARD_INPUT = Path("-")
 
@@ -34,7 +35,7 @@ _HEAD_BYTES = 6
 def check_files(files: Sequence[Path]) -> None:
     """Raise LocalError if a file cannot be opened, so that a long run does not fail at its last file."""
     for file in files:
-        if file != STANDARD_INPUT and not file.is_fifo():  # opening a pipe twice would lose its content
+        if file != STANDARD_INPUT and not is_pipe(file):  # opening a pipe twice would lose its content
             _open_binary(file).close()
 
 

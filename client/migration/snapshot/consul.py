@@ -5,7 +5,6 @@ These files also have Consul's tokens and other applications' keys, in plaintext
 
 from __future__ import annotations
 
-import base64
 import codecs
 import hashlib
 import io
@@ -16,6 +15,7 @@ from typing import IO, Any
 
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.streams import RETAKE, Entry, Limits, limit_error, read_chunks
+from holdfast.common.padded_base64 import decode_padded
 
 STATE_PREFIX = b"\x81\xa9LastIndex"
 """The start of the header of Consul's `state.bin`."""
@@ -111,7 +111,7 @@ def read_export(stream: io.BufferedReader, limits: Limits) -> Iterator[Pair]:
     for number, entry in enumerate(_JsonArray(stream, limits), 1):
         try:
             fields = {name.lower(): value for name, value in entry.items()}
-            yield fields["key"].encode(), base64.b64decode(fields["value"] or "", validate=True)
+            yield fields["key"].encode(), decode_padded(fields["value"] or "")
         except DECODING_ERRORS:
             raise SnapshotError(
                 f"entry {number:,} of the export lacks a key or a value in base64. Pass the unchanged output of"

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 
 from holdfast.client.migration.snapshot.errors import SnapshotError
+from holdfast.common.padded_base64 import decode_padded
 
 KEY_BYTES = 32
 
@@ -36,7 +36,7 @@ def parse_key(text: str, source: str) -> bytes:
     """Decode one unseal key in hexadecimal or base64, or raise SnapshotError. `source` names the key in errors."""
     text = text.strip()
     try:
-        key = bytes.fromhex(text) if len(text) >= 2 * KEY_BYTES else base64.b64decode(text, validate=True)
+        key = bytes.fromhex(text) if len(text) >= 2 * KEY_BYTES else decode_padded(text)
     except ValueError:
         key = b""
     if len(key) not in (KEY_BYTES, KEY_BYTES + 1):

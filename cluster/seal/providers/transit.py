@@ -32,6 +32,7 @@ from holdfast.cluster.seal.providers.contract import (
 from holdfast.cluster.seal.providers.credentials import TransitCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_endpoint
 from holdfast.common import http
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
 
@@ -80,7 +81,7 @@ class TransitProvider:
             with suppress(ProviderError):  # the key is unwrapped, and the next health check renews again
                 self._post("/v1/auth/token/renew-self", {})
         try:
-            return base64.b64decode(text, validate=True)
+            return decode_padded(text)
         except binascii.Error, ValueError:
             raise _unexpected_response() from None
 

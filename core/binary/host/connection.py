@@ -26,6 +26,7 @@ from typing import Any
 import grpc
 import structlog
 
+from holdfast.common.file_kinds import is_socket, is_symlink
 from holdfast.common.path_threads import run_for_path
 from holdfast.core.binary.host import rpc
 from holdfast.core.binary.host.catalog import Entry
@@ -240,7 +241,7 @@ class Connection:
     def _take_socket(self, announced: Path, pid: int) -> Path:
         """Move the plugin's socket out of reach of other plugins, and check that the plugin is what listens on it."""
         address = announced.rename(self._private / "plugin")
-        if address.is_symlink() or not address.is_socket() or address.stat().st_nlink != 1:
+        if is_symlink(address) or not is_socket(address) or address.stat().st_nlink != 1:
             raise ValueError("not a socket")
         os.chown(address, os.geteuid(), -1)
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:

@@ -9,6 +9,7 @@ import msgspec
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto import private_keys
@@ -287,7 +288,7 @@ async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[bytes]]:
     text = ctx.data["bundle"]
     if "-----BEGIN" not in text:
         try:
-            data = base64.b64decode(text, validate=True)
+            data = decode_padded(text)
             if b"-----BEGIN" not in data:
                 data = await ctx.compute(private_keys.read_pkcs12, data, ctx.data["password"])
             text = data.decode()

@@ -29,6 +29,23 @@ MECHANISMS = {
             "storage/rocksdb_home.py": "streams a snapshot",
         },
     ),
+    "common/file_kinds.py": (
+        r"S_IFMT\(|\.(?:exists|is_file|is_dir|is_fifo|is_socket|is_symlink)\(\)",
+        {"audit_devices/common/destinations.py": "asks an entry of os.scandir, which raises errors"},
+    ),
+    "common/padded_base64.py": (
+        r"\bvalidate=True",
+        {"cluster/seal/shares.py": "accepts only the canonical form"},
+    ),
+    "common/tls.py": (
+        r"SSLContext\(",
+        {
+            "client/transport/trust.py": "only parses certificates",
+            "cluster/peer/tls.py": "connects only to nodes",
+            "core/plugin/helpers/ldap.py": "only checks a key",
+            "server/join/client.py": "connects only to nodes",
+        },
+    ),
     "common/tasks.py": (r"add_done_callback\(.*\.discard\)", {}),
     "common/unpadded_base64.py": (r"""b64encode\(.*strip\(b?["']=|-len\(.*\) % 4|b64decode\(.*==["']""", {}),
 }

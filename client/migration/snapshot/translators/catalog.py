@@ -5,12 +5,12 @@ An entry is imported even if the cluster cannot run it, so that its mounts keep 
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 from holdfast.client.migration.snapshot.layout import Mount
 from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.common.padded_base64 import decode_padded
 
 KIND = "plug-in"
 FILE_KIND = "plug-in file"
@@ -82,7 +82,7 @@ def translate(scope: Scope, is_built_in: Callable[[str, str], bool]) -> Iterator
 
 def _translate_entry(scope: Scope, catalog: dict[Plugin, str], plugin: Plugin, record: str) -> Iterator[Step]:
     stored = scope.records.json(_CATALOG + record)
-    sha256 = base64.b64decode(stored.get("sha256") or "", validate=True).hex()
+    sha256 = decode_padded(stored.get("sha256") or "").hex()
     if catalog.get(plugin, sha256) != sha256:
         scope.note(KIND, record, "the cluster keeps its own entry, whose SHA-256 differs from Vault's")
         return

@@ -6,7 +6,6 @@ bytes. The library's own functions reject a wrapper with TypeError. The loaders 
 
 from __future__ import annotations
 
-import base64
 import re
 import ssl
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin.helpers.crypto import asn1, x509_reader
 from holdfast.core.plugin.helpers.crypto.x509_normalization import LIBRARY_ERRORS, normalize_crl
 
@@ -64,7 +64,7 @@ def decode_block(block: str) -> bytes:
     lines = block.split("-----")[2].splitlines()
     text = "".join(word for line in lines if ":" not in line for word in line.split())
     try:
-        return base64.b64decode(text, validate=True)
+        return decode_padded(text)
     except ValueError:
         raise ValueError("the PEM block is not valid base64") from None
 
