@@ -18,6 +18,7 @@ from holdfast.server.node import Node
 from holdfast.server.process.exits import EXIT_FATAL
 from holdfast.server.process.garbage_collector import GarbageCollector
 from holdfast.server.process.setup import on_hangup, on_termination, process_age_ms, tune_garbage_collector
+from holdfast.server.telemetry.logging import capture_uncaught_exceptions
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -34,7 +35,7 @@ async def run(
     `config_file` is passed to Node, and `prepare` to `Node.start`. on_ready: called once the ports are open.
     Raises ConfigError or HoldfastError if the node cannot start.
     """
-    asyncio.get_running_loop().set_exception_handler(_loop_exception)
+    capture_uncaught_exceptions()
     manager, ready, stopping = ServiceManager.from_environment(), asyncio.Event(), asyncio.Event()
 
     def started() -> None:
@@ -116,8 +117,3 @@ async def _until(work: Coroutine[Any, Any, object], stopping: asyncio.Event, fat
     working.cancel()
     await asyncio.wait({working})
     return True
-
-
-def _loop_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log an exception from a task or callback that nothing awaits."""
-    log.error("unexpected exception in the event loop", what=context.get("message"), exc_info=context.get("exception"))

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from holdfast.client.agent.settings import LogSettings
 from holdfast.common.file_kinds import is_file
+from holdfast.common.log_filter import is_safe_to_log
 
 _LEVELS = {"trace": "DEBUG", "debug": "DEBUG", "info": "INFO", "notice": "INFO", "warn": "WARNING", "err": "ERROR"}
 
@@ -67,6 +68,7 @@ def configure(settings: LogSettings, default_name: str) -> None:
     except OSError as error:
         problem = f"cannot open the log file {settings.file}: {error.strerror}"
     for handler in handlers:
+        handler.addFilter(is_safe_to_log)
         handler.setFormatter(
             JsonFormatter() if settings.is_json else logging.Formatter("%(asctime)s %(levelname)s %(message)s")
         )

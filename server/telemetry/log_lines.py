@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 
+from holdfast.common.log_filter import is_safe_to_log
 from holdfast.server.telemetry.logging import formatter
 
 FORMATS = {"standard": "console", "json": "json"}
@@ -21,6 +22,7 @@ class LineHandler(logging.Handler):
         super().__init__()
         self._formatters = {name: formatter(node_id, log_format) for name, log_format in FORMATS.items()}
         self._sink = sink
+        self.addFilter(is_safe_to_log)
 
     def emit(self, record: logging.LogRecord) -> None:
         """Render a record. Unpaired surrogates are escaped, because they cannot be sent."""

@@ -7,8 +7,11 @@ message may quote its input.
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import re
 import sys
+import threading
 import traceback
 from collections.abc import Mapping
 from types import TracebackType
@@ -17,6 +20,7 @@ from typing import Any, TextIO
 import structlog
 from structlog.typing import EventDict, Processor, WrappedLogger
 
+from holdfast.common.log_filter import is_safe_to_log
 from holdfast.common.systemd import is_journal, with_priority
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.config import LogConfig
@@ -32,6 +36,10 @@ SENSITIVE_WORDS = frozenset(
 SENSITIVE_ENDINGS = ("_key", "_keys", "keyring", "privatekey")
 
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
+
+_CALLBACK_ARGUMENTS = re.compile(r"(?<=Exception in callback).*", re.DOTALL)
+
+log = structlog.stdlib.get_logger("holdfast.server.lifecycle")
 
 
 class _JournalHandler(logging.StreamHandler[TextIO]):
@@ -55,6 +63,7 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
     """Route structlog and the standard library's logging to `stream`. Called once, by the process that owns stderr."""
     handler = _JournalHandler(stream) if is_journal(stream) else logging.StreamHandler(stream)
     handler.setFormatter(formatter(node_id, config.format, colors=stream.isatty()))
+    handler.addFilter(is_safe_to_log)
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(_LEVELS[config.level])
@@ -73,6 +82,22 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
         logger_factory=structlog.stdlib.LoggerFactory(),
         cache_logger_on_first_use=False,
     )
+
+
+def capture_uncaught_exceptions() -> None:
+    """Log the exceptions of the running loop, threads and finalizers. Python's own reports have their messages."""
+
+    def log_loop_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        what = _CALLBACK_ARGUMENTS.sub("", str(context.get("message")))
+        log.error("unexpected exception in the event loop", what=what, exc_info=context.get("exception"))
+
+    def log_thread_exception(failure: threading.ExceptHookArgs) -> None:
+        if failure.exc_type is not SystemExit:
+            log.error("unexpected exception in a thread", exc_info=failure.exc_value)
+
+    asyncio.get_running_loop().set_exception_handler(log_loop_exception)
+    threading.excepthook = log_thread_exception
+    sys.unraisablehook = lambda failure: log.error("unexpected exception in a finalizer", exc_info=failure.exc_value)
 
 
 def formatter(node_id: str, log_format: str, *, colors: bool = False) -> logging.Formatter:

@@ -45,7 +45,7 @@ from holdfast.server.process.garbage_collector import GarbageCollector
 from holdfast.server.process.memory import lock_memory, share_one_heap
 from holdfast.server.process.setup import harden, tune_garbage_collector
 from holdfast.server.telemetry.log_lines import LineHandler
-from holdfast.server.telemetry.logging import configure
+from holdfast.server.telemetry.logging import capture_uncaught_exceptions, configure
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
 from holdfast.server.workers.messages import Assignment, NodeHints
@@ -90,7 +90,7 @@ async def run(descriptor: int) -> NoReturn:
     share_one_heap()
     configure(config.log, node_id=config.node_id)
     route_urllib3()
-    loop.set_exception_handler(_log_exception)
+    capture_uncaught_exceptions()
     try:
         lock_memory(config.memory_lock)
         await Worker(link, assignment, runtime).serve()
@@ -98,10 +98,6 @@ async def run(descriptor: int) -> NoReturn:
         log.exception("worker_cannot_serve", worker=assignment.number)
         os._exit(EXIT_ERROR)
     os._exit(0)  # without waiting for threads: everything that matters has been written
-
-
-def _log_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    log.error("unexpected exception in the event loop", what=context.get("message"), exc_info=context.get("exception"))
 
 
 def _worker_settings(config: NodeConfig) -> Settings:

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from holdfast.client.agent.agent import Agent
-from holdfast.client.agent.log_output import RotatingFile
+from holdfast.client.agent.log_output import RotatingFile, configure
 from holdfast.client.agent.persistence import FILE_NAME, PersistentCache
 from holdfast.client.agent.proxy.settings import PersistSettings
 from holdfast.client.agent.quiescence import Quiescence
@@ -102,3 +102,18 @@ def test_agent_retries_until_other_cluster_reports_its_mode(responses: list[bool
 def test_an_agent_that_only_proxies_sleeps() -> None:
     agent = Agent(read('listener "tcp" { tls_disable = true }'), ClientConfig(), {}, clock=lambda: 5.0)
     assert 5 < agent._next_s() < math.inf
+
+
+def test_debug_log_omits_the_messages_of_libraries(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    root = logging.getLogger()
+    level = root.level
+    monkeypatch.setattr(root, "handlers", [])
+    try:
+        configure(LogSettings(level="debug"), "agent.log")
+        logging.getLogger("library.parsers").debug("Response body: s3cr3t")
+        logging.getLogger("holdfast.agent").debug("own")
+    finally:
+        root.setLevel(level)
+    assert [line.partition(" DEBUG ")[2] for line in capsys.readouterr().err.splitlines()] == ["own"]

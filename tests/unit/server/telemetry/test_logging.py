@@ -1,8 +1,12 @@
 """Logs from every library are single-line JSON, with secret fields redacted."""
 
+import asyncio
+import functools
 import io
 import json
 import logging
+import sys
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,7 +16,7 @@ import structlog
 from holdfast.proto.errors import Corruption
 from holdfast.server.config import LogConfig
 from holdfast.server.telemetry.log_lines import LineHandler
-from holdfast.server.telemetry.logging import REDACTED, configure, is_sensitive
+from holdfast.server.telemetry.logging import REDACTED, capture_uncaught_exceptions, configure, is_sensitive
 
 MARKER = "s3cr3t-marker"
 
@@ -182,3 +186,37 @@ def test_a_failing_stream_or_monitor_neither_raises_nor_prints_the_record(
     LineHandler("node-1", lambda _level, _texts: fail_with_a_secret()).attach(is_attached=True)
     structlog.stdlib.get_logger("a.b").warning("login", token=MARKER)
     assert capsys.readouterr().err == ""
+
+
+def test_debug_level_omits_the_messages_of_libraries(output: Output) -> None:
+    configure(LogConfig(level="debug", format="json"), node_id="node-1", stream=output.stream)
+    monitored: list[str] = []
+    LineHandler("node-1", lambda _level, texts: monitored.append(texts["json"])).attach(is_attached=True)
+    logging.getLogger("library.parsers").debug("Response body: %s", MARKER)
+    logging.getLogger("holdfast.common").debug("own")
+    structlog.stdlib.get_logger("a_plugin").debug("event")
+    logging.getLogger("library").info("notice")
+    assert [line["event"] for line in output.lines()] == ["own", "event", "notice"]
+    assert [json.loads(line)["event"] for line in monitored] == ["own", "event", "notice"]
+
+
+async def test_uncaught_exceptions_are_logged_without_messages_or_arguments(
+    output: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Faulty:
+        def __del__(self) -> None:
+            fail_with_a_secret()
+
+    monkeypatch.setattr(threading, "excepthook", threading.excepthook)
+    monkeypatch.setattr(sys, "unraisablehook", sys.unraisablehook)
+    capture_uncaught_exceptions()
+    thread = threading.Thread(target=fail_with_a_secret)
+    thread.start()
+    thread.join()
+    Faulty()
+    asyncio.get_running_loop().call_soon(functools.partial(int, MARKER))
+    await asyncio.sleep(0)
+    places = ("a thread", "a finalizer", "the event loop")
+    assert [(line["event"], line["exception"]) for line in output.lines()] == [
+        (f"unexpected exception in {place}", ["ValueError"]) for place in places
+    ]
