@@ -1,13 +1,40 @@
-"""Tasks that nobody awaits."""
+"""Tasks that nobody awaits, or that outlive their caller."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Coroutine
 from contextvars import Context
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+
+
+def shield[T](work: Awaitable[T]) -> asyncio.Future[T]:
+    """Return a future for the outcome of some work, which continues if that future is cancelled.
+
+    `asyncio.shield` would report a later failure as unhandled, even if another caller handles it.
+    """
+    task = asyncio.ensure_future(work)
+    if task.done():
+        return task
+    outcome: asyncio.Future[T] = task.get_loop().create_future()
+
+    def copy_outcome(_: object) -> None:
+        if task.cancelled():
+            outcome.cancel()
+            return
+        error = task.exception()
+        if outcome.cancelled():
+            return
+        if error is None:
+            outcome.set_result(task.result())
+        else:
+            outcome.set_exception(error)
+
+    task.add_done_callback(copy_outcome)
+    outcome.add_done_callback(lambda _: task.remove_done_callback(copy_outcome))
+    return outcome
 
 
 class BackgroundTasks(set[asyncio.Task[Any]]):

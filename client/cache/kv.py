@@ -34,6 +34,7 @@ from holdfast.client.cache.watchers import TaskWatcher, ThreadWatcher
 from holdfast.client.results import KvSecret
 from holdfast.client.sync import FORK_HANDLERS, Client
 from holdfast.common.clock import elapsed_s
+from holdfast.common.tasks import shield
 from holdfast.proto.errors import Cancelled, Overloaded, Unavailable
 
 ENTRIES_MAX = 1000
@@ -243,7 +244,7 @@ class AsyncCachedKv:
         else:
             self.counts.waited += 1
         try:
-            return own(await asyncio.shield(flight))  # one caller's cancellation must not affect the others
+            return own(await shield(flight))  # one caller's cancellation must not affect the others
         except _UNAVAILABLE:
             self._check_token()
             if (old := self._entries.old(key, self._clock())) is None:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 
+from holdfast.common.tasks import shield
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Overloaded, Unavailable
 
 CONCURRENT_MAX = 3
@@ -47,7 +48,7 @@ class SigningQueue:
         task = asyncio.create_task(self._wait_and_sign(public, sign, anonymous=anonymous))
         self._admitted[anonymous].add(task)
         task.add_done_callback(self._release)
-        return await asyncio.shield(task)
+        return await shield(task)
 
     def clear(self) -> None:
         """Forget the failures, because the HSM has just worked or the node was unsealed."""

@@ -30,7 +30,7 @@ import structlog
 from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.path_threads import run_for_path
-from holdfast.common.tasks import BackgroundTasks
+from holdfast.common.tasks import BackgroundTasks, shield
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
@@ -182,7 +182,7 @@ class _Enabled:
         self._pending_ends.spawn(self._record_end(chain, lines))
 
     async def _record_end(self, chain: str, lines: asyncio.Future[int | None]) -> None:
-        entry = self._event(ENDED, {"chain": chain, "lines": await asyncio.shield(lines)})
+        entry = self._event(ENDED, {"chain": chain, "lines": await shield(lines)})
         try:
             await self.record(entry)
         except OSError, HoldfastError:

@@ -15,6 +15,7 @@ from time import monotonic
 import msgspec
 
 from holdfast.common.path_threads import run_for_path
+from holdfast.common.tasks import shield
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import DRILL_DEVICE_PATH, DeclaredDevice, enabled_devices
 from holdfast.core.audit.table import Device
@@ -55,7 +56,7 @@ async def scan_in_process(job: ScanJob) -> Result:
         return process.communicate(msgspec.msgpack.encode(job))[0] if owner.acquire(blocking=False) else b""
 
     try:  # shielded, so that the thread reaps a killed process
-        output = await asyncio.shield(run_for_path(("audit search", job.file), exchange, threads_max=SCANS_MAX))
+        output = await shield(run_for_path(("audit search", job.file), exchange, threads_max=SCANS_MAX))
     except asyncio.CancelledError, Unavailable:
         process.kill()
         if owner.acquire(blocking=False):

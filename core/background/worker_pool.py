@@ -13,6 +13,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 import msgspec
 
+from holdfast.common.tasks import shield
 from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.internal.generation import Generations
 from holdfast.core.shares.queue import NODE, Tenant
@@ -73,7 +74,7 @@ class WorkerPool:
             self.share.release(tenant)
             raise
         work.add_done_callback(lambda _work: self.share.release(tenant))
-        return await asyncio.shield(work)
+        return await shield(work)
 
     def __repr__(self) -> str:
         return f"<WorkerPool running={self.share.in_use()} waiting={self.share.waiting()}>"

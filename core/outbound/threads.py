@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple, Self, TypeVar
 
+from holdfast.common.tasks import shield
 from holdfast.core.outbound.attempts import CircuitOpen, is_caused_by
 from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
 from holdfast.core.outbound.resources import resources
@@ -112,7 +113,7 @@ class Slot:
             cleanup = stack.pop_all()
         job.add_done_callback(lambda _: cleanup.close())
         job.add_done_callback(lambda _: job.cancelled() or job.exception())  # or asyncio logs an abandoned call's error
-        result: T = await asyncio.shield(job)
+        result: T = await shield(job)
         return result
 
     def _release(self) -> None:

@@ -11,6 +11,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.consensus import Applied, Duplicate
+from holdfast.common.tasks import shield
 from holdfast.core.binary import translation
 from holdfast.core.binary.backends import Backend, Backends
 from holdfast.core.binary.location import Location
@@ -60,7 +61,7 @@ class BinaryRequests:
         self._tasks.add(task)
         task.add_done_callback(self._finished)
         task.add_done_callback(lambda _: hold.close())
-        return await asyncio.shield(task)
+        return await shield(task)
 
     def _finished(self, task: asyncio.Task[Response]) -> None:
         self._tasks.discard(task)

@@ -27,6 +27,7 @@ from typing import Any, TypeVar
 import msgspec
 import structlog
 
+from holdfast.common.tasks import shield
 from holdfast.core.audit.trail import CANCELLED
 from holdfast.core.mounts.router import DeclaredAction, parse_parameters
 from holdfast.core.namespaces import canonical
@@ -188,8 +189,8 @@ class ActionRunner:
             begun = self._begin(request, self._execute(request, declared))
         elif guard is Guard.TOKEN:  # the token may have been revoked since
             async with self._audit_outcome(request, partial(self._authorize, declared=declared, asks=False)):
-                return await asyncio.shield(begun)
-        return await asyncio.shield(begun)
+                return await shield(begun)
+        return await shield(begun)
 
     def begun(self, request: Request) -> asyncio.Task[Response] | None:
         """Return the task of an earlier attempt with the same request id, if any."""
@@ -200,7 +201,7 @@ class ActionRunner:
     async def repeated(self, call: Call, begun: asyncio.Task[Response]) -> Response:
         """Return the saved response of an approved node operation to a retry, if its token is still valid."""
         await self.intake.committer.up_to_date(call, self.admission.authenticate)
-        return await asyncio.shield(begun)
+        return await shield(begun)
 
     async def resume(self, request: Request, response: Response) -> Response:
         """Run a node operation that a control group approved and `request` has unwrapped.
@@ -214,7 +215,7 @@ class ActionRunner:
         if request.forwarded_by and not declared.action.on_leader:
             return response
         work = self._execute(approved, declared, waiting)
-        return await (work if request.request_id is None else asyncio.shield(self._begin(request, work)))
+        return await (work if request.request_id is None else shield(self._begin(request, work)))
 
     def _begin(self, request: Request, work: Coroutine[Any, Any, Response]) -> asyncio.Task[Response]:
         """Start a node operation as a task that outlives its caller, and cache its response for retries."""

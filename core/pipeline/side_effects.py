@@ -25,6 +25,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.peer.stats import RateLimitedLog
+from holdfast.common.tasks import shield
 from holdfast.core.leases import store
 from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -163,7 +164,7 @@ class SideEffectRunner:
                 task.exception()  # mark as retrieved: the caller may be gone
 
         task.add_done_callback(over)
-        return await asyncio.shield(task)
+        return await shield(task)
 
     async def _run(self, call: Call, intent: Intent, response: Response) -> Response:
         call.deadline.sent = True  # a caller that times out does not know the outcome

@@ -26,6 +26,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypeVar
 
+from holdfast.common.tasks import shield
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.internal.aliases import field_aliases
@@ -158,7 +159,7 @@ class Threads:
         """Run a function in a thread and return its result. Raises Overloaded if none becomes free in time."""
         if self._pool is None:
             return await run_in_thread(function, *args)
-        return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
+        return await shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
 
     async def undo(self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function that undoes a side effect at revocation. It receives a deadline as its last argument."""

@@ -21,6 +21,7 @@ from collections.abc import Callable
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tasks import shield
 from holdfast.core.leases import prefixes, store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
@@ -156,7 +157,7 @@ class LeaseQuotas:
         if counting is None:
             counting = self._counting[target] = asyncio.create_task(self._count(target), name="lease-count")
             counting.add_done_callback(lambda _: self._counting.pop(target))
-        await asyncio.shield(counting)
+        await shield(counting)
 
     async def _count(self, target: QuotaTarget) -> None:
         async with self._one_count:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.common.path_threads import run_for_path
+from holdfast.common.tasks import shield
 from holdfast.proto.errors import Unavailable
 from holdfast.server.config import NodeConfig
 from holdfast.server.service.reasons import Explanation
@@ -52,7 +53,7 @@ class BackupProbe:
             inspection = run_for_path(("snapshot target inspection", target.label), lambda: _inspect(target))
             self._call = asyncio.ensure_future(inspection)
         try:
-            return await asyncio.wait_for(asyncio.shield(self._call), timeout_s)
+            return await asyncio.wait_for(shield(self._call), timeout_s)
         except TimeoutError:
             return TargetState(may_have_backups=True, problem=f"{target.label} does not respond")
 

@@ -14,6 +14,7 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import insecure, json_codec
+from holdfast.common.tasks import shield
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import Device, new_device
 from holdfast.core.binary.host import catalog
@@ -184,7 +185,7 @@ class PreflightPaths:
                 raise Overloaded("this node has made too many attempts: retry in a few minutes")
             attempt = self._attempts[data["attempt_id"]] = asyncio.create_task(self._attempt(data))
             asyncio.get_running_loop().call_later(_KEPT_S, self._attempts.pop, data["attempt_id"])
-        return json_codec.dumps(await asyncio.shield(attempt)).encode()
+        return json_codec.dumps(await shield(attempt)).encode()
 
     async def _attempt(self, data: Mapping[str, Any]) -> dict[str, str]:
         try:

@@ -15,7 +15,7 @@ from typing import Any, TypeVar, cast
 import structlog
 
 from holdfast.common.path_threads import run_for_path
-from holdfast.common.tasks import BackgroundTasks
+from holdfast.common.tasks import BackgroundTasks, shield
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.connection import Connection
@@ -138,7 +138,7 @@ class PluginHost:
         ready = slot.ready or self._start(slot, setup)
         if ready.done():
             return cast("T", ready.result())
-        result = await asyncio.shield(ready)
+        result = await shield(ready)
         if self._draining.locked():
             return await self.connect(mount_uuid, kind, name, version, setup, key=key)
         return cast("T", result)

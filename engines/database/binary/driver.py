@@ -16,7 +16,7 @@ from typing import Any
 import structlog
 
 from holdfast.common.insecure import Risk
-from holdfast.common.tasks import BackgroundTasks
+from holdfast.common.tasks import BackgroundTasks, shield
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.plugin import Field
@@ -99,7 +99,7 @@ class PluginUsers:
         call = self._creations[user.name] = self._begin(config, "NewUser", creation, until, user.password)
         asyncio.get_running_loop().call_later(_TICKET_S, self._creations.pop, user.name, None)
         try:
-            await asyncio.shield(call)
+            await shield(call)
         except FailedPrecondition as error:  # the plugin has run the rollback statements, and returned no name
             self.mark_deleted(user.name)
             raise NothingDone(error) from None
@@ -132,7 +132,7 @@ class PluginUsers:
         self, config: Config, username: str, password: str, statements: Sequence[str], until: Deadline
     ) -> None:
         update = pb.DatabaseUpdate(name=username, password=_credential(password, statements))
-        await asyncio.shield(self._begin(config, "UpdateUser", update, until, password))
+        await shield(self._begin(config, "UpdateUser", update, until, password))
 
     async def set_public_key(
         self, config: Config, username: str, key: str, statements: Sequence[str], until: Deadline
@@ -141,7 +141,7 @@ class PluginUsers:
         update = pb.DatabaseUpdate(
             name=username, public_key=_credential(key, statements), credential_type=TYPES.index(RSA_KEY)
         )
-        await asyncio.shield(self._begin(config, "UpdateUser", update, until))
+        await shield(self._begin(config, "UpdateUser", update, until))
 
     async def set_expiration(
         self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
@@ -149,7 +149,7 @@ class PluginUsers:
         update = pb.DatabaseUpdate(name=username)
         update.validity.expires.FromDatetime(expires)
         update.validity.statements.texts.extend(statements)
-        await asyncio.shield(self._begin(config, "UpdateUser", update, until))
+        await shield(self._begin(config, "UpdateUser", update, until))
 
     async def delete(
         self, config: Config, users: Mapping[str, Revocation], until: Deadline
@@ -158,7 +158,7 @@ class PluginUsers:
         for name, revocation in users.items():
             user = pb.DatabaseUser(name=name, revocation=pb.DatabaseStatements(texts=revocation.statements))
             try:
-                await asyncio.shield(self._begin(config, "DeleteUser", user, until))
+                await shield(self._begin(config, "DeleteUser", user, until))
                 outcomes[name] = None
             except (FailedPrecondition, Unavailable) as error:
                 outcomes[name] = error

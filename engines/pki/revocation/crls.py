@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from holdfast.common.clock import is_ahead
+from holdfast.common.tasks import shield
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.signers import Signer
 from holdfast.core.plugin.internal.replicas import read_without_retries, version_of
@@ -149,7 +150,7 @@ async def _finish_despite_cancellation(work: Awaitable[None]) -> None:
     """Keep a signature whose client has gone. Otherwise each impatient client would add one to the HSM's queue."""
     task = asyncio.ensure_future(work)
     try:
-        await asyncio.shield(task)
+        await shield(task)
     except asyncio.CancelledError:
         await asyncio.wait([task])  # it reads from the request's transaction
         raise
