@@ -19,7 +19,6 @@ from typing import Any, Self
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
-from holdfast.common.file_kinds import is_file, is_pipe
 
 DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
@@ -289,10 +288,7 @@ def lookup(environment: Mapping[str, str], name: str) -> str:
 def has_tls_pipe(settings: Mapping[str, Any]) -> bool:
     """Return whether a TLS file can be read only once, which leaves nothing for a probe."""
     paths = filter(None, map(settings.get, ("ca_file", "client_cert_file", "client_key_file")))
-    try:
-        return any(is_pipe(Path(path)) for path in paths)
-    except OSError:  # loading the file reports it
-        return False
+    return any(Path(path).is_fifo() for path in paths)
 
 
 def _find_port_choice(environment: Mapping[str, str]) -> PortChoice | None:
@@ -309,6 +305,8 @@ def find_certificates(text: str) -> list[str]:
 
 def read_ca_directory(directory: Path) -> str:
     """Return the PEM certificates in all files of a directory. Raises LocalError if there are none."""
+    from holdfast.common.file_kinds import is_file  # every command imports this module, and few need that
+
     try:
         texts = [path.read_text(errors="replace") for path in sorted(directory.rglob("*")) if is_file(path)]
     except OSError as problem:

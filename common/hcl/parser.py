@@ -6,7 +6,6 @@ import json
 from typing import Any, NamedTuple
 
 from holdfast.common.hcl.lexer import Token, heredoc_value, reject, tokenize
-from holdfast.common.padded_base64 import decode_padded
 from holdfast.proto.errors import InvalidArgument
 
 TEXT_BYTES_MAX = 256 * 1024
@@ -43,6 +42,8 @@ class Body(NamedTuple):
 
 def plain(value: str) -> str:
     """Decode a document that was sent in base64, or return it unchanged. HCL itself is never valid base64."""
+    from holdfast.common.padded_base64 import decode_padded  # the command's start has a budget of modules
+
     try:
         return decode_padded(value).decode()
     except ValueError:  # includes binascii.Error and UnicodeDecodeError

@@ -31,7 +31,10 @@ MECHANISMS = {
     ),
     "common/file_kinds.py": (
         r"S_IFMT\(|\.(?:exists|is_file|is_dir|is_fifo|is_socket|is_symlink)\(\)",
-        {"audit_devices/common/destinations.py": "asks an entry of os.scandir, which raises errors"},
+        {
+            "audit_devices/common/destinations.py": "asks an entry of os.scandir, which raises errors",
+            "client/config.py": "looks for a pipe, and reports an inaccessible file when it loads it",
+        },
     ),
     "common/padded_base64.py": (
         r"\bvalidate=True",
