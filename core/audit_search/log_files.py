@@ -19,7 +19,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
 
-from holdfast.common.file_kinds import exists
 from holdfast.core.audit_search.lines import MALFORMED, Line, parse_line
 from holdfast.core.audit_search.messages import Gap, GapReason, format_time
 
@@ -234,7 +233,7 @@ class WriterLog:
         pattern = re.compile(f"{re.escape(path.name)}(?:{_ROTATED})?{_COMPRESSED}")
         written_s = 0.0
         for file in path.parent.iterdir():
-            if pattern.fullmatch(file.name) and not exists(file.with_suffix("")):
+            if pattern.fullmatch(file.name) and not file.with_suffix("").exists():
                 with contextlib.suppress(FileNotFoundError):
                     written_s = max(written_s, file.lstat().st_mtime)
         end = format_time(datetime.fromtimestamp(written_s + 1, UTC))  # some programs keep only whole seconds

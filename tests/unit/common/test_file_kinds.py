@@ -36,7 +36,6 @@ def deny(name: str):
         ("pipe", {exists, is_pipe}),
         ("socket", {exists, is_socket}),
         ("link", {exists, is_file, is_symlink}),
-        ("loop", {is_symlink}),
         ("missing", set()),
         ("file/below", set()),
         ("nul\0", set()),
@@ -47,10 +46,16 @@ def test_each_kind_is_recognized(name: str, expected: set, tmp_path: Path, monke
     Path("file").touch()
     os.mkfifo("pipe")
     Path("link").symlink_to("file")
-    Path("loop").symlink_to("loop")
     with socket.socket(socket.AF_UNIX) as bound:
         bound.bind("socket")
     assert {predicate for predicate in PREDICATES if predicate(Path(name))} == expected
+
+
+def test_a_loop_of_links_is_only_a_link_and_its_target_is_unknown(tmp_path: Path) -> None:
+    (loop := tmp_path / "loop").symlink_to(loop)
+    assert [predicate for predicate in PREDICATES[1:] if predicate(loop)] == [is_symlink]
+    with pytest.raises(OSError, match="symbolic links"):
+        exists(loop)
 
 
 @pytest.mark.parametrize("predicate", PREDICATES)

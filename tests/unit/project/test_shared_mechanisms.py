@@ -34,6 +34,7 @@ MECHANISMS = {
         {
             "audit_devices/common/destinations.py": "asks an entry of os.scandir, which raises errors",
             "client/config.py": "looks for a pipe, and reports an inaccessible file when it loads it",
+            "core/audit_search/log_files.py": "belongs to the scanner, which imports no other package",
         },
     ),
     "common/padded_base64.py": (
