@@ -28,8 +28,9 @@ def create_context(protocol: int) -> ssl.SSLContext:
 
 
 def apply_defaults(context: ssl.SSLContext) -> ssl.SSLContext:
-    """Give a context our verification flags and cipher suites, and return it."""
-    context.verify_flags = VERIFY_FLAGS
+    """Give a context our cipher suites, and a client's our verification flags too. Return it."""
+    if context.protocol != ssl.PROTOCOL_TLS_SERVER:
+        context.verify_flags = VERIFY_FLAGS
     if ciphers := _select_ciphers():
         context.set_ciphers(ciphers)
     return context

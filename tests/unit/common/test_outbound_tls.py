@@ -39,3 +39,7 @@ def test_a_python_that_follows_the_systems_cipher_policy_keeps_it(monkeypatch: p
     monkeypatch.setitem(sysconfig.get_config_vars(), "PY_SSL_DEFAULT_CIPHERS", 2)
     expected = list_ciphers(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     assert list_ciphers(create_context(ssl.PROTOCOL_TLS_CLIENT)) == expected
+
+
+def test_a_listener_trusts_no_intermediate_ca_without_its_root() -> None:
+    assert not create_context(ssl.PROTOCOL_TLS_SERVER).verify_flags & ssl.VERIFY_X509_PARTIAL_CHAIN
