@@ -13,8 +13,28 @@ from pathlib import Path
 from holdfast.client.agent.settings import LogSettings
 from holdfast.common.file_kinds import is_file
 from holdfast.common.log_filter import is_safe_to_log
+from holdfast.common.safe_exceptions import describe_causes, describe_frames, log_python_reports
 
 _LEVELS = {"trace": "DEBUG", "debug": "DEBUG", "info": "INFO", "notice": "INFO", "warn": "WARNING", "err": "ERROR"}
+
+log = logging.getLogger("holdfast.agent")
+
+
+def _describe(record: logging.LogRecord) -> str:
+    """Return the record's message, with the class and frames of its exception, whose own message may quote a secret."""
+    error = record.exc_info[1] if record.exc_info else None
+    if error is None:
+        return record.getMessage()
+    causes, frames = "; caused by ".join(describe_causes(error)), ", ".join(describe_frames(error.__traceback__))
+    return f"{record.getMessage()}: {causes} [{frames}]"
+
+
+class TextFormatter(logging.Formatter):
+    """Writes the time, the level and the message."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the line."""
+        return f"{self.formatTime(record)} {record.levelname} {_describe(record)}"
 
 
 class JsonFormatter(logging.Formatter):
@@ -25,7 +45,7 @@ class JsonFormatter(logging.Formatter):
         return json.dumps(
             {
                 "@level": record.levelname.lower().removesuffix("ing"),
-                "@message": record.getMessage(),
+                "@message": _describe(record),
                 "@module": record.name.removeprefix("holdfast."),
                 "@timestamp": datetime.fromtimestamp(record.created).astimezone().isoformat(),
             }
@@ -69,10 +89,14 @@ def configure(settings: LogSettings, default_name: str) -> None:
         problem = f"cannot open the log file {settings.file}: {error.strerror}"
     for handler in handlers:
         handler.addFilter(is_safe_to_log)
-        handler.setFormatter(
-            JsonFormatter() if settings.is_json else logging.Formatter("%(asctime)s %(levelname)s %(message)s")
-        )
+        handler.setFormatter(JsonFormatter() if settings.is_json else TextFormatter())
     level = _LEVELS.get(settings.level.lower().removesuffix("or").removesuffix("ing"), "INFO")
     logging.basicConfig(level=level, handlers=handlers)
     if problem:
-        logging.getLogger("holdfast.agent").warning(problem)
+        log.warning(problem)
+
+
+def capture_uncaught_exceptions() -> None:
+    """Log warnings and uncaught exceptions without their messages, for the rest of the process."""
+    log_python_reports(log)
+    sys.excepthook = lambda _kind, error, _trace: log.error("unexpected exception", exc_info=error)

@@ -11,18 +11,15 @@ import asyncio
 import logging
 import re
 import sys
-import threading
-import traceback
 from collections.abc import Mapping
-from types import TracebackType
 from typing import Any, TextIO
 
 import structlog
 from structlog.typing import EventDict, Processor, WrappedLogger
 
 from holdfast.common.log_filter import is_safe_to_log
+from holdfast.common.safe_exceptions import describe_causes, describe_frames, log_python_reports
 from holdfast.common.systemd import is_journal, with_priority
-from holdfast.proto.errors import HoldfastError
 from holdfast.server.config import LogConfig
 
 REDACTED = "[redacted]"
@@ -39,7 +36,9 @@ _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARN
 
 _CALLBACK_ARGUMENTS = re.compile(r"(?<=Exception in callback).*", re.DOTALL)
 
-log = structlog.stdlib.get_logger("holdfast.server.lifecycle")
+_LOGGER_NAME = "holdfast.server.lifecycle"
+
+log = structlog.stdlib.get_logger(_LOGGER_NAME)
 
 
 class _JournalHandler(logging.StreamHandler[TextIO]):
@@ -85,19 +84,14 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
 
 
 def capture_uncaught_exceptions() -> None:
-    """Log the exceptions of the running loop, threads and finalizers. Python's own reports have their messages."""
+    """Log warnings, and the exceptions of the running loop, threads and finalizers, without their messages."""
 
     def log_loop_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         what = _CALLBACK_ARGUMENTS.sub("", str(context.get("message")))
         log.error("unexpected exception in the event loop", what=what, exc_info=context.get("exception"))
 
-    def log_thread_exception(failure: threading.ExceptHookArgs) -> None:
-        if failure.exc_type is not SystemExit:
-            log.error("unexpected exception in a thread", exc_info=failure.exc_value)
-
     asyncio.get_running_loop().set_exception_handler(log_loop_exception)
-    threading.excepthook = log_thread_exception
-    sys.unraisablehook = lambda failure: log.error("unexpected exception in a finalizer", exc_info=failure.exc_value)
+    log_python_reports(logging.getLogger(_LOGGER_NAME))
 
 
 def formatter(node_id: str, log_format: str, *, colors: bool = False) -> logging.Formatter:
@@ -141,8 +135,8 @@ def describe_exception(_logger: WrappedLogger, _method: str, event: EventDict) -
         info = sys.exc_info()
     error = info[1] if isinstance(info, tuple) else info
     if isinstance(error, BaseException):
-        event["exception"] = _chain(error)
-        event["frames"] = _frames(error.__traceback__)
+        event["exception"] = describe_causes(error)
+        event["frames"] = describe_frames(error.__traceback__)
     return event
 
 
@@ -175,27 +169,3 @@ def _clean(name: str, value: Any) -> Any:
     if isinstance(value, list | tuple | set | frozenset):
         return [_clean("", member) for member in value]
     return value
-
-
-def _chain(error: BaseException) -> list[str]:
-    """Describe the exception and its causes, outermost first."""
-    described: list[str] = []
-    current: BaseException | None = error
-    while current is not None and len(described) < 8:
-        kind = type(current).__qualname__
-        if isinstance(current, HoldfastError):
-            described.append(f"{kind}: {current.message}")
-        elif isinstance(current, OSError) and current.strerror:
-            described.append(f"{kind}: {current.strerror}")
-        else:
-            described.append(kind)
-        current = current.__cause__ or (None if current.__suppress_context__ else current.__context__)
-    return described
-
-
-def _frames(trace: TracebackType | None) -> list[str]:
-    """Return "file:line function" for each frame, innermost last, without source text or values."""
-    return [
-        f"{frame.filename.rpartition('/holdfast/')[2]}:{frame.lineno} {frame.name}"
-        for frame in traceback.StackSummary.extract(traceback.walk_tb(trace), lookup_lines=False)
-    ][-25:]

@@ -140,6 +140,7 @@ def _run(app: App, settings: AgentSettings, flags: Mapping[str, Any], log_name: 
     if flags["check"]:
         app.print_message("The configuration is valid.")
         return 0
+    log_output.capture_uncaught_exceptions()
     return instance.run()
 
 

@@ -2,6 +2,8 @@
 
 import logging
 import math
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
@@ -117,3 +119,51 @@ def test_debug_log_omits_the_messages_of_libraries(
     finally:
         root.setLevel(level)
     assert [line.partition(" DEBUG ")[2] for line in capsys.readouterr().err.splitlines()] == ["own"]
+
+
+FAILING_AGENT = """
+import logging, sys, threading, warnings
+from holdfast.client.agent.agent import Agent
+from holdfast.client.cli.main import main
+
+def fail():
+    raise ValueError("s3cr3t")
+
+class Faulty:
+    def __del__(self):
+        fail()
+
+def run(agent):
+    thread = threading.Thread(target=fail)
+    thread.start()
+    thread.join()
+    Faulty()
+    warnings.warn("s3cr3t")
+    try:
+        fail()
+    except ValueError:
+        logging.getLogger("library").exception("a library failed")
+    fail()
+
+Agent.run = run
+main()
+"""
+
+
+@pytest.mark.parametrize("log_format", ["standard", "json"])
+def test_log_names_exceptions_and_warnings_without_their_messages(tmp_path: Path, log_format: str) -> None:
+    config = tmp_path / "agent.hcl"
+    config.write_text('vault { address = "https://127.0.0.1:1" }\n' + TEMPLATE % "")
+    command = [sys.executable, "-P", "-c", FAILING_AGENT, "agent", f"-config={config}", f"-log-format={log_format}"]
+    environment = {"HOME": str(tmp_path), "HOLDFAST_TOKEN": "unused"}
+    result = subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path, env=environment)
+    expected = [
+        "unexpected exception in a thread: ValueError",
+        "unexpected exception in a finalizer: ValueError",
+        "UserWarning at <string>:",
+        "a library failed: ValueError",
+        "unexpected exception: ValueError",
+    ]
+    assert "s3cr3t" not in result.stderr
+    assert all(text in line for text, line in zip(expected, result.stderr.splitlines(), strict=True)), result.stderr
+    assert result.returncode == 1

@@ -5,8 +5,10 @@ import functools
 import io
 import json
 import logging
+import re
 import sys
 import threading
+import warnings
 from collections.abc import Iterator
 from typing import Any
 
@@ -209,6 +211,7 @@ async def test_uncaught_exceptions_are_logged_without_messages_or_arguments(
 
     monkeypatch.setattr(threading, "excepthook", threading.excepthook)
     monkeypatch.setattr(sys, "unraisablehook", sys.unraisablehook)
+    monkeypatch.setattr(warnings, "showwarning", warnings.showwarning)
     capture_uncaught_exceptions()
     thread = threading.Thread(target=fail_with_a_secret)
     thread.start()
@@ -220,3 +223,14 @@ async def test_uncaught_exceptions_are_logged_without_messages_or_arguments(
     assert [(line["event"], line["exception"]) for line in output.lines()] == [
         (f"unexpected exception in {place}", ["ValueError"]) for place in places
     ]
+
+
+@pytest.mark.filterwarnings("always::UserWarning")
+async def test_a_warning_is_logged_without_its_message(output: Output, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module, hook in ((threading, "excepthook"), (sys, "unraisablehook"), (warnings, "showwarning")):
+        monkeypatch.setattr(module, hook, getattr(module, hook))
+    capture_uncaught_exceptions()
+    warnings.warn(MARKER, stacklevel=1)
+    [line] = output.lines()
+    assert re.fullmatch(r"UserWarning at .*test_logging.py:\d+", line["event"])
+    assert MARKER not in str(line)
