@@ -7,8 +7,11 @@ from typing import Any, TypeVarTuple
 
 Values = TypeVarTuple("Values")
 
-VALUES_MAX = 4096
-"""The number of values that are remembered. A full table starts again, so values that never repeat cannot keep it."""
+VALUES_MAX = 16_384
+"""The number of values that are remembered. A full table starts again, so values that never repeat cannot keep it.
+
+The tokens of a role have about six values. A table that cannot hold those of all active roles shares almost nothing.
+"""
 
 CHARACTERS_MAX = 512
 """The maximum length of a remembered value's repr."""

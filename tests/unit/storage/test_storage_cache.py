@@ -305,6 +305,14 @@ def test_sharing_keeps_the_type_and_the_order_of_a_value() -> None:
     assert repr(SharedValues().share(*values)) == repr(values)
 
 
+def test_the_values_of_a_thousand_roles_stay_shared_when_their_tokens_alternate() -> None:
+    shared = SharedValues()
+    first, second = (
+        [shared.share(*(f"role-{role}-field-{field}" for field in range(10))) for role in range(1000)] for _ in range(2)
+    )
+    assert all(one[0] is other[0] for one, other in zip(first, second, strict=True))
+
+
 def test_shared_values_are_bounded_in_size_and_number() -> None:
     shared = SharedValues()
     shared.share({"large": "x" * CHARACTERS_MAX})
