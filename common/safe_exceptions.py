@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 import sys
 import threading
 import traceback
@@ -13,6 +14,8 @@ from holdfast.proto.errors import HoldfastError
 
 _CAUSES_MAX = 8
 _FRAMES_MAX = 25
+
+_LOOP_DETAILS = re.compile(r"((?<=Exception in callback)|\n).*", re.DOTALL)
 
 
 def describe_causes(error: BaseException) -> list[str]:
@@ -39,8 +42,13 @@ def describe_frames(trace: TracebackType | None) -> list[str]:
     ][-_FRAMES_MAX:]
 
 
+def describe_loop_report(message: str) -> str:
+    """Return what an event loop reports, without the callback's arguments or the task's result."""
+    return _LOOP_DETAILS.sub("", message)
+
+
 def log_python_reports(log: logging.Logger) -> None:
-    """Log warnings, and the exceptions of threads and finalizers, which Python would print with their messages.
+    """Log warnings, and the exceptions of threads, finalizers and event loops, without their messages.
 
     The log's formatter must omit an exception's message too.
     """
@@ -55,6 +63,12 @@ def log_python_reports(log: logging.Logger) -> None:
     threading.excepthook = log_thread_exception
     sys.unraisablehook = lambda failure: log.error("unexpected exception in a finalizer", exc_info=failure.exc_value)
     warnings.showwarning = log_warning  # type: ignore[assignment]
+    logging.getLogger("asyncio").addFilter(_omit_loop_details)
+
+
+def _omit_loop_details(record: logging.LogRecord) -> bool:
+    record.msg, record.args = describe_loop_report(record.getMessage()), ()
+    return True
 
 
 def _shorten(filename: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
 import sys
@@ -66,6 +67,13 @@ class RotatingFile(BaseRotatingHandler):
         size, age_s = self._path.stat().st_size if is_file(self._path) else 0, time.monotonic() - self._opened_s
         return size > 0 and (0 < self._settings.rotate_bytes <= size or 0 < self._settings.rotate_s <= age_s)
 
+    def handleError(self, _record: logging.LogRecord) -> None:  # noqa: N802
+        """Report a failed write in one line. The default report has the messages of the exceptions being handled."""
+        error = sys.exception()
+        reason = error.strerror if isinstance(error, OSError) else type(error).__name__
+        with contextlib.suppress(OSError):
+            sys.stderr.write(f"cannot write the log file {self._path}: {reason}\n")
+
     def doRollover(self) -> None:  # noqa: N802
         """Start a new file, and delete the old files beyond the limit."""
         stem, suffix = self._path.stem, self._path.suffix or ".log"
@@ -99,4 +107,5 @@ def configure(settings: LogSettings, default_name: str) -> None:
 def capture_uncaught_exceptions() -> None:
     """Log warnings and uncaught exceptions without their messages, for the rest of the process."""
     log_python_reports(log)
+    logging.raiseExceptions = False  # a failing handler would print the record's arguments and exception in full
     sys.excepthook = lambda _kind, error, _trace: log.error("unexpected exception", exc_info=error)

@@ -19,6 +19,7 @@ from holdfast.client.cli.differences import VAULT_PROGRAM, VAULT_VERSION, Differ
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.argv import Vocabulary, adapt_switches, adapt_values, normalize
 from holdfast.client.cli.output.errors import EXIT_LOCAL, exit_code, show_usage
+from holdfast.client.local_errors import LocalError
 from holdfast.client.system import process
 from holdfast.proto.errors import HoldfastError
 
@@ -162,6 +163,11 @@ def run(arguments: Sequence[str], app: App) -> int:
     except HoldfastError as error:
         app.print_error(error)
         return exit_code(error)
+    except OSError as error:
+        if error.filename is None:
+            raise
+        app.print_error(LocalError(f"cannot access {error.filename}: {error.strerror}.", field="file"))
+        return EXIT_LOCAL
     except click.Abort, KeyboardInterrupt:
         click.echo("Interrupted.", err=True)
         return -signal.SIGINT

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 import sys
 from collections.abc import Mapping
 from typing import Any, TextIO
@@ -18,7 +17,7 @@ import structlog
 from structlog.typing import EventDict, Processor, WrappedLogger
 
 from holdfast.common.log_filter import is_safe_to_log
-from holdfast.common.safe_exceptions import describe_causes, describe_frames, log_python_reports
+from holdfast.common.safe_exceptions import describe_causes, describe_frames, describe_loop_report, log_python_reports
 from holdfast.common.systemd import is_journal, with_priority
 from holdfast.server.config import LogConfig
 
@@ -33,8 +32,6 @@ SENSITIVE_WORDS = frozenset(
 SENSITIVE_ENDINGS = ("_key", "_keys", "keyring", "privatekey")
 
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
-
-_CALLBACK_ARGUMENTS = re.compile(r"(?<=Exception in callback).*", re.DOTALL)
 
 _LOGGER_NAME = "holdfast.server.lifecycle"
 
@@ -87,7 +84,7 @@ def capture_uncaught_exceptions() -> None:
     """Log warnings, and the exceptions of the running loop, threads and finalizers, without their messages."""
 
     def log_loop_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        what = _CALLBACK_ARGUMENTS.sub("", str(context.get("message")))
+        what = describe_loop_report(str(context.get("message")))
         log.error("unexpected exception in the event loop", what=what, exc_info=context.get("exception"))
 
     asyncio.get_running_loop().set_exception_handler(log_loop_exception)

@@ -122,7 +122,7 @@ def test_debug_log_omits_the_messages_of_libraries(
 
 
 FAILING_AGENT = """
-import logging, sys, threading, warnings
+import asyncio, logging, threading, warnings
 from holdfast.client.agent.agent import Agent
 from holdfast.client.cli.main import main
 
@@ -133,7 +133,16 @@ class Faulty:
     def __del__(self):
         fail()
 
+async def leave_failures():
+    async def task():
+        fail()
+    asyncio.create_task(task())
+    await asyncio.sleep(0)
+    asyncio.get_running_loop().call_soon(int, "s3cr3t")
+    await asyncio.sleep(0)
+
 def run(agent):
+    asyncio.run(leave_failures())
     thread = threading.Thread(target=fail)
     thread.start()
     thread.join()
@@ -150,14 +159,26 @@ main()
 """
 
 
-@pytest.mark.parametrize("log_format", ["standard", "json"])
-def test_log_names_exceptions_and_warnings_without_their_messages(tmp_path: Path, log_format: str) -> None:
+def run_failing_agent(tmp_path: Path, flag: str) -> subprocess.CompletedProcess[str]:
     config = tmp_path / "agent.hcl"
     config.write_text('vault { address = "https://127.0.0.1:1" }\n' + TEMPLATE % "")
-    command = [sys.executable, "-P", "-c", FAILING_AGENT, "agent", f"-config={config}", f"-log-format={log_format}"]
+    command = [sys.executable, "-P", "-c", FAILING_AGENT, "agent", f"-config={config}", flag]
     environment = {"HOME": str(tmp_path), "HOLDFAST_TOKEN": "unused"}
-    result = subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path, env=environment)
+    return subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path, env=environment)
+
+
+def test_a_full_log_file_is_reported_without_the_messages_of_exceptions(tmp_path: Path) -> None:
+    result = run_failing_agent(tmp_path, "-log-file=/dev/full")
+    assert "cannot write the log file /dev/full: No space left on device" in result.stderr
+    assert "s3cr3t" not in result.stderr
+
+
+@pytest.mark.parametrize("log_format", ["standard", "json"])
+def test_log_names_exceptions_and_warnings_without_their_messages(tmp_path: Path, log_format: str) -> None:
+    result = run_failing_agent(tmp_path, f"-log-format={log_format}")
     expected = [
+        "Task exception was never retrieved: ValueError",
+        "Exception in callback: ValueError",
         "unexpected exception in a thread: ValueError",
         "unexpected exception in a finalizer: ValueError",
         "UserWarning at <string>:",

@@ -194,6 +194,13 @@ def test_truncated_snapshot_keeps_the_existing_file(vault: Vault, server: Any, t
     assert file.read_text() == "yesterday"
 
 
+def test_an_inaccessible_file_is_reported_in_one_line(vault: Vault, tmp_path: Path) -> None:
+    (loop := tmp_path / "loop").symlink_to(loop)
+    result = vault(f"operator raft snapshot save {loop}")
+    assert result.code == 1
+    assert f"cannot access {loop}: Too many levels of symbolic links" in result.err
+
+
 def test_printed_request_has_no_token_or_unseal_key(vault: Vault, server: Any) -> None:
     printed = vault("operator unseal -output-curl-string private", VAULT_TOKEN="private").out
     assert "$(vault print token)" in printed
