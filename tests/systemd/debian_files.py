@@ -86,6 +86,8 @@ def build_system_python_package() -> Path:
     script = f"""
         git -C "$0" archive {_SYSTEM_PYTHON_COMMIT} | tar -x
         packaging/build-wheels "$1" . dist
+        # Its dependencies must be Debian's libraries, even if another compiler has installed its own.
+        export LD_LIBRARY_PATH=/usr/lib/x86_64-linux-gnu
         packaging/debian/build dist/holdfast_secrets-*.whl dist
     """
     with tempfile.TemporaryDirectory(dir=_CACHE) as work:
