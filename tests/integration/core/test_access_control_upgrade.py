@@ -129,7 +129,9 @@ def configure_logins(scenario: Scenario) -> None:
             attributes = {"cn": name, "sn": name, "mail": f"{name}@example.com", "userPassword": PASSWORD}
             manager.add(f"uid={name},{PEOPLE}", "inetOrgPerson", attributes)
             write(f"auth/userpass/users/{name}", password=PASSWORD)
-    server = {"url": directory.secure, "certificate": directory.certificate, "bindpass": PASSWORDS["searcher"]}
+    # 0.2.0 leaves the name check to ldap3, which matches no IP address from Python 3.12 on.
+    url = directory.secure.replace("127.0.0.1", "localhost")
+    server = {"url": url, "certificate": directory.certificate, "bindpass": PASSWORDS["searcher"]}
     userfilter = "(|(uid={{.Username}})(mail={{.Username}}))"
     write("auth/ldap/config", **server, binddn=SEARCHER, userdn=PEOPLE, userattr="uid", userfilter=userfilter)
     write("auth/jwt/config", jwt_validation_pubkeys=[scenario.issuer.pem()])
@@ -158,7 +160,7 @@ def create_entities(scenario: Scenario) -> None:
 
 def test_access_rules_from_0_2_0_keep_their_meaning_at_both_feature_levels(tmp_path: Path) -> None:
     with (
-        slapd(tmp_path) as directory,
+        slapd(tmp_path, name="DNS:localhost") as directory,
         running_cluster(1, prepare=lambda cluster: install(cluster.nodes[0], "0.2.0")) as running,
     ):
         scenario = Scenario(running, directory, tmp_path)

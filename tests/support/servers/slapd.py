@@ -64,8 +64,8 @@ def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
     return certificate, key
 
 
-def _create_database(program: str, folder: Path, settings: str, access: str) -> None:
-    certificate, key = self_signed(folder, "IP:127.0.0.1")
+def _create_database(program: str, folder: Path, settings: str, access: str, name: str) -> None:
+    certificate, key = self_signed(folder, name)
     (folder / "data").mkdir()
     schemas = "\n".join(f"include {SCHEMA}/{name}.schema" for name in ("core", "cosine", "inetorgperson"))
     (folder / "slapd.conf").write_text(f"""{schemas}
@@ -91,14 +91,17 @@ access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by sel
 
 
 @contextmanager
-def slapd(folder: Path, settings: str = "", ports: Sequence[int] = (), *, access: str = "none") -> Iterator[Slapd]:
+def slapd(
+    folder: Path, settings: str = "", ports: Sequence[int] = (), *, access: str = "none", name: str = "IP:127.0.0.1"
+) -> Iterator[Slapd]:
     """Run a server until the block ends, with the data of an earlier run.
 
     settings: global lines for slapd.conf. access: what anybody may do with other entries, such as "read".
+    name: the certificate's subject alternative name.
     """
     program = require("slapd")
     if not (folder / "slapd.conf").exists():
-        _create_database(program, folder, settings, access)
+        _create_database(program, folder, settings, access, name)
     ports = ports or free_ports(2)
     plain, secure = (f"{kind}://127.0.0.1:{port}" for kind, port in zip(("ldap", "ldaps"), ports, strict=True))
     server = subprocess.Popen(
