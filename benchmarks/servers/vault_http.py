@@ -101,6 +101,7 @@ class _Paths:
             with self._opener.open(request, timeout=_TIMEOUT_S) as response:
                 return dict(json.loads(response.read() or b"{}"))
         except urllib.error.HTTPError as error:
+            error.close()
             raise ServerError(f"{method} /v1/{path} returned HTTP status {error.code}") from None
         except (OSError, ValueError) as error:
             raise ServerError(f"{method} /v1/{path} failed: {error}") from None

@@ -11,7 +11,7 @@ import pytest
 _PIDFD_OPEN = 434
 
 if not hasattr(os, "pidfd_open"):  # the release's test helpers need it, and conda-forge's Python lacks it
-    os.pidfd_open = lambda pid: ctypes.CDLL(None).syscall(_PIDFD_OPEN, pid, 0)
+    os.pidfd_open = lambda pid, flags=0: ctypes.CDLL(None).syscall(_PIDFD_OPEN, pid, flags)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -67,7 +67,8 @@ def ask(address: str, token: str, method: str, path: str, data: dict[str, Any] |
         with urllib.request.urlopen(request, timeout=60) as response:
             return response.status, json.loads(response.read() or b"null")
     except urllib.error.HTTPError as error:
-        return error.code, json.loads(error.read() or b"null")
+        with error:
+            return error.code, json.loads(error.read() or b"null")
 
 
 def requests() -> list[tuple[str, str, str]]:
