@@ -6,7 +6,6 @@ import ssl
 import subprocess
 import sys
 import threading
-import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -155,10 +154,7 @@ def flood_ocsp(running: Running, root: x509.Certificate) -> Iterator[None]:
     def send() -> None:
         for _ in range(FLOOD_REQUESTS_MAX):
             with suppress(OSError):
-                try:
-                    urllib.request.urlopen(url, context=trusted, timeout=30).close()
-                except urllib.error.HTTPError as error:
-                    error.close()
+                urllib.request.urlopen(url, context=trusted, timeout=30).close()
             if is_finished.wait(0.2):
                 return
 
