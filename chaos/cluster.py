@@ -143,7 +143,7 @@ class ChaosCluster:
     def wait_listening(self, node_ids: Sequence[str]) -> None:
         """Wait until the nodes' API ports accept connections. Raises ClusterError."""
         try:
-            LocalCluster(self._local.directory, [self.nodes[n] for n in node_ids]).wait_listening(START_TIMEOUT_S)
+            LocalCluster(self._local.directory, [self.nodes[n] for n in node_ids]).wait_listening()
         except Exception as problem:
             raise ClusterError(str(problem)) from problem
 

@@ -31,6 +31,10 @@ from holdfast.common.tls import client_context
 
 MANIFEST = "cluster.json"
 
+START_S = 180.0
+"""How long a node may take to listen, in seconds. A first start compiles the source, which alone can take over half a
+minute on a busy machine. A node that exits ends the wait immediately."""
+
 READY_S = 30.0
 """How long a new cluster may take to elect a leader and to replicate its keys, in seconds."""
 
@@ -176,7 +180,7 @@ class LocalCluster:
         self.stop()
         shutil.rmtree(self.directory)
 
-    def wait_listening(self, timeout_s: float = 30.0, *, metrics: bool = False) -> None:
+    def wait_listening(self, timeout_s: float = START_S, *, metrics: bool = False) -> None:
         """Wait until every node listens on its client port and, with `metrics`, on its metrics port, which opens last.
 
         Raises PortTaken if a port is in use. Raises LocalClusterError, with the node's last log lines, on timeout or if

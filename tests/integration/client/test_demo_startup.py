@@ -2,6 +2,7 @@
 
 import signal
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -13,17 +14,20 @@ from holdfast.client.local.node import LocalClusterError
 
 
 class StalledClock:
-    """A clock on which the first pause takes a minute."""
+    """A clock on which the first pause takes `stall_s`. By default, that exceeds every default timeout."""
 
-    def __init__(self) -> None:
-        self._stalled_s = 0
+    def __init__(self, stall_s: float = local.START_S + 1, after_pause: Callable[[], None] = lambda: None) -> None:
+        self._after_pause = after_pause
+        self._stall_s = stall_s
+        self._stalled_s = 0.0
 
     def monotonic(self) -> float:
         return time.monotonic() + self._stalled_s
 
     def sleep(self, seconds: float) -> None:
-        self._stalled_s = 60
+        self._stalled_s = self._stall_s
         time.sleep(seconds)
+        self._after_pause()
 
 
 def interrupt(*_arguments: object) -> None:
@@ -55,6 +59,18 @@ def test_slow_and_interrupted_setup_is_completed(
         monkeypatch.setattr(Demo, "_show", lambda _demo, *arguments: commands.append(arguments[:2]))
         Demo(cluster).bring_up()
         assert commands == [("kv", "get"), ("operator", "raft")], "a completed step is not repeated"
+
+
+def test_node_may_take_two_minutes_to_listen(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with LocalCluster.create(tmp_path / "local", 1) as cluster:
+        (node,) = cluster.nodes
+        clock = StalledClock(120, after_pause=lambda: node.signal(signal.SIGCONT))
+        monkeypatch.setattr(local, "time", clock)
+        node.start()
+        node.signal(signal.SIGSTOP)
+        cluster.wait_listening()
+        assert clock.monotonic() > time.monotonic() + 100, "the wait included the stall"
+        node.kill()
 
 
 def test_timeout_of_a_node_without_log_lines_has_a_reason(tmp_path: Path) -> None:

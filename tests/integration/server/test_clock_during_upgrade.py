@@ -59,7 +59,7 @@ def test_upgraded_leader_and_its_worker_use_the_time_of_the_earlier_release(tmp_
         for node in released:
             node.kill()
             node.start()
-            running.cluster.wait_listening(DEADLINE_S)
+            running.cluster.wait_listening()
             eventually(lambda node=node: running.seal_status(node).initialized, "the node is back, and sealed")
         assert running.cluster.wait_serving(DEADLINE_S) is upgraded
         eventually(knows_every_clock, "the sealed nodes report their clocks")

@@ -42,7 +42,7 @@ def install_0_4_0(cluster: LocalCluster) -> None:
 def start(running: Running, nodes: Sequence[LocalNode]) -> LocalCluster:
     part = LocalCluster(running.cluster.directory, nodes)
     part.start()
-    part.wait_listening(120)
+    part.wait_listening()
     return part
 
 

@@ -52,7 +52,7 @@ def status(running: Running, node: LocalNode) -> dict:
 
 def start(running: Running, node: LocalNode) -> None:
     node.start()
-    LocalCluster(running.cluster.directory, [node]).wait_listening(120)
+    LocalCluster(running.cluster.directory, [node]).wait_listening()
 
 
 def recover(node: LocalNode) -> None:
