@@ -8,12 +8,14 @@ import logging
 import re
 import sys
 import threading
+import time
 import warnings
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 import structlog
+import uvloop
 
 from holdfast.proto.errors import Corruption
 from holdfast.server.config import LogConfig
@@ -200,6 +202,19 @@ def test_debug_level_omits_the_messages_of_libraries(output: Output) -> None:
     logging.getLogger("library").info("notice")
     assert [line["event"] for line in output.lines()] == ["own", "event", "notice"]
     assert [json.loads(line)["event"] for line in monitored] == ["own", "event", "notice"]
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+def test_debug_mode_of_the_event_loop_logs_no_result_of_a_slow_task(output: Output, new_loop: Any) -> None:
+    async def read_secret() -> str:
+        time.sleep(0.01)  # noqa: ASYNC251
+        return "s3cr3t"  # short, because asyncio abbreviates a result
+
+    with asyncio.Runner(debug=True, loop_factory=new_loop) as runner:
+        runner.get_loop().slow_callback_duration = 0.001
+        runner.run(read_secret())
+    logging.getLogger("asyncio").warning("Unknown child process pid %d", 7)
+    assert [line["event"] for line in output.lines()] == ["Unknown child process pid 7"]
 
 
 async def test_uncaught_exceptions_are_logged_without_messages_or_arguments(
