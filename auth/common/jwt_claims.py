@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 import jwt
 import msgspec
+from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 
 from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
@@ -159,6 +160,9 @@ def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> di
         raise LoginRejected("the JWT's algorithm is not allowed")
     problem = "no key matches the JWT"
     for key in keys:
+        if isinstance(key, RSAPrivateKey):  # PyJWT cannot verify with it, and anyone could have signed
+            problem = "the issuer's key set contains a private key: replace that key, and publish only the public one"
+            continue
         try:
             return dict(
                 jwt.decode(

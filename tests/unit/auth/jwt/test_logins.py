@@ -1,17 +1,20 @@
 """JWT logins: signatures, claims, key fetching and rejection reasons."""
 
 import asyncio
+import json
 import threading
 from collections.abc import Iterator
 from typing import Any
 
 import jwt
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
 from structlog.testing import capture_logs
 from support.fakes.issuer import Issuer, issuer
 from support.node.core_node import CoreNode
 
 from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.jwt import JwtMethod
 from holdfast.core.plugin import HandlerContext, Login, PathSpec, StorageView, Text
@@ -144,6 +147,22 @@ async def test_signature_is_verified_without_algorithm_confusion(signer: Issuer)
     with pytest.raises(Unauthenticated):
         await login(node, right, role="unknown")
     await login(node, right)
+
+
+async def test_published_private_rsa_key_admits_nobody_and_blocks_no_other_key(
+    signer: Issuer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leaked, sound = (rsa.generate_private_key(65537, 2048) for _ in range(2))
+    published = [json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(key)) for key in (leaked, sound.public_key())]
+    monkeypatch.setattr(signer, "answer", lambda _path: json.dumps({"keys": published}).encode())
+    node = await node_with(signer)
+    claims = jwt.decode(token(node, signer), options={"verify_signature": False})
+    forged, right = (jwt.encode(claims, jwt.Key.load(key, "RS256")) for key in (leaked, sound))
+    with pytest.raises(Unauthenticated):
+        await login(node, forged)
+    await login(node, right)
+    with pytest.raises(LoginRejected, match="contains a private key"):
+        verify_jwt(forged, [leaked], ())
 
 
 async def test_claims_map_to_alias_groups_and_metadata(signer: Issuer) -> None:
