@@ -196,14 +196,18 @@ def main_as_vault() -> None:
 def _run_and_exit(*, vault_name: str) -> None:
     gc.set_threshold(100_000)  # imports create many objects, none of them garbage
     process.prepare_streams()
+    app = App(vault_name=vault_name)
     try:
-        app = App(vault_name=vault_name)
         code = 0 if _handle_completion(app) else run(sys.argv[1:], app)
         sys.stdout.flush()
     except OSError as error:
-        if not process.is_broken_pipe(error):
+        if process.is_out_of_space(error):
+            problem = f"cannot write the output: {error.strerror}. The command may still have made its change."
+            with contextlib.suppress(OSError):  # standard error may be on the same disk
+                app.print_error(LocalError(f"{problem} Free some space, or write the output elsewhere."))
+        elif not process.is_broken_pipe(error):  # the reader closed the pipe, as `| head` does
             raise
-        # The reader closed the pipe, as `| head` does. Keep Python from reporting the unflushed output at exit.
+        # Keep Python from reporting the unflushed output at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = EXIT_LOCAL
     with contextlib.suppress(OSError):

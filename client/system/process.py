@@ -29,6 +29,11 @@ def is_broken_pipe(error: OSError) -> bool:
     return isinstance(error, BrokenPipeError)
 
 
+def is_out_of_space(error: OSError) -> bool:
+    """Return whether a write failed because a disk is full, or a quota or the limit of a file's size is reached."""
+    return error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+
+
 def disable_core_dumps() -> None:
     """Keep this process's memory off the disk if it crashes. On Windows, the machine's policy decides."""
     if sys.platform != "win32":

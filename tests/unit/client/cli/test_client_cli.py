@@ -614,6 +614,14 @@ def test_cli_runs_with_closed_standard_streams(closed: str) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+def test_output_to_a_full_disk_is_an_error_without_a_traceback() -> None:
+    command = [sys.executable, "-m", "holdfast.client.cli.main", "version"]
+    done = subprocess.run(["sh", "-c", 'exec "$@" >/dev/full', "-", *command], capture_output=True, text=True)
+    assert done.returncode == 1
+    assert "cannot write the output: No space left on device" in done.stderr
+    assert "Traceback" not in done.stderr
+
+
 def test_ctrl_c_exits_by_sigint(tmp_path: Path) -> None:
     os.mkfifo(value := tmp_path / "value")
     command = [sys.executable, "-m", "holdfast.client.cli.main", "kv", "put", "secret/a", f"a=@{value}"]
