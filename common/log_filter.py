@@ -1,8 +1,4 @@
-"""Keeps those messages of libraries out of a log that can contain secrets.
-
-botocore's debug messages, for example, have whole responses with credentials. In its debug mode, asyncio warns of a
-slow task or callback with its result or arguments.
-"""
+"""Keeps libraries' debug messages out of a log. botocore's, for example, have whole responses with credentials."""
 
 from __future__ import annotations
 
@@ -10,13 +6,6 @@ import logging
 
 
 def is_safe_to_log(record: logging.LogRecord) -> bool:
-    """Return False for a library's debug record, and for a record of asyncio that quotes anything but numbers.
-
-    Holdfast's own records and structlog events, such as a plugin's, are always safe.
-    """
-    source = record.name.partition(".")[0]
-    if source == "holdfast" or hasattr(record, "_logger"):  # structlog sets it
-        return True
-    if source == "asyncio" and not all(isinstance(argument, int | float) for argument in record.args or ()):
-        return False
-    return record.levelno >= logging.INFO
+    """Return False for a debug record, unless it is Holdfast's own or a structlog event, such as a plugin's."""
+    is_own = record.name.partition(".")[0] == "holdfast" or hasattr(record, "_logger")  # structlog sets it
+    return is_own or record.levelno >= logging.INFO

@@ -67,6 +67,9 @@ def log_python_reports(log: logging.Logger) -> None:
 
 
 def _omit_loop_details(record: logging.LogRecord) -> bool:
+    """Keep only the numbers of asyncio's arguments. In debug mode, it quotes a slow task with its result."""
+    if isinstance(record.args, tuple):
+        record.args = tuple(value if isinstance(value, int | float) else "[omitted]" for value in record.args)
     record.msg, record.args = describe_loop_report(record.getMessage()), ()
     return True
 

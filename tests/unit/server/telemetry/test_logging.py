@@ -205,16 +205,22 @@ def test_debug_level_omits_the_messages_of_libraries(output: Output) -> None:
 
 
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
-def test_debug_mode_of_the_event_loop_logs_no_result_of_a_slow_task(output: Output, new_loop: Any) -> None:
+def test_debug_mode_of_the_event_loop_logs_no_result_of_a_slow_task(
+    output: Output, new_loop: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def read_secret() -> str:
+        capture_uncaught_exceptions()
         time.sleep(0.01)  # noqa: ASYNC251
         return "s3cr3t"  # short, because asyncio abbreviates a result
 
+    monkeypatch.setattr(threading, "excepthook", threading.excepthook)
+    monkeypatch.setattr(sys, "unraisablehook", sys.unraisablehook)
+    monkeypatch.setattr(warnings, "showwarning", warnings.showwarning)
     with asyncio.Runner(debug=True, loop_factory=new_loop) as runner:
         runner.get_loop().slow_callback_duration = 0.001
         runner.run(read_secret())
-    logging.getLogger("asyncio").warning("Unknown child process pid %d", 7)
-    assert [line["event"] for line in output.lines()] == ["Unknown child process pid 7"]
+    assert "s3cr3t" not in output.stream.getvalue()
+    assert re.search(r"Executing '?\[omitted\]'? took \d", output.stream.getvalue())
 
 
 async def test_uncaught_exceptions_are_logged_without_messages_or_arguments(
