@@ -109,8 +109,7 @@ def test_secret_with_key_rotation_and_replica_fails_over_and_back(tmp_path: Path
         paris.aws.rotate_secret(**SECRET)
         password = paris.wait_for_rotation(password)
 
-        london.node.start()
-        first.unseal(london.node)
+        first.restart([london.node])
         check_replication(paris, london, password)
         run("demote")
         eventually(lambda: london.status()["lag_entries"] == 0, "london has every write")
