@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 import holdfast
-from holdfast.common import insecure, proxy
+from holdfast.common import insecure, proxy, standard_output
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.configuration.convert import config_commands
 from holdfast.server.diagnose.command import diagnose
@@ -361,6 +361,7 @@ def _prepare_process(*, inspectable: bool = False) -> None:
 def main() -> NoReturn:
     """Run the command. Exit codes: 0 after a requested stop, 1 for a startup or usage error, 70 for a fatal error."""
     gc.set_threshold(100_000)  # imports create many objects, none of them garbage; a started node sets its own
+    standard_output.ensure_buffered()
     from holdfast.server.config import ConfigError
 
     # Accept long options with a single dash, as `holdfast` does.

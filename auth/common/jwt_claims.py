@@ -160,7 +160,7 @@ def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> di
         raise LoginRejected("the JWT's algorithm is not allowed")
     problem = "no key matches the JWT"
     for key in keys:
-        if isinstance(key, RSAPrivateKey):  # PyJWT cannot verify with it, and anyone could have signed
+        if isinstance(key, RSAPrivateKey):  # PyJWT cannot verify with it
             problem = "the issuer's key set contains a private key: replace that key, and publish only the public one"
             continue
         try:

@@ -202,9 +202,9 @@ def _run_and_exit(*, vault_name: str) -> None:
         sys.stdout.flush()
     except OSError as error:
         if process.is_out_of_space(error):
-            problem = f"cannot write the output: {error.strerror}. The command may still have made its change."
+            problem = f"cannot write the output or a file: {error.strerror}. What was written is incomplete."
             with contextlib.suppress(OSError):  # standard error may be on the same disk
-                app.print_error(LocalError(f"{problem} Free some space, or write the output elsewhere."))
+                app.print_error(LocalError(f"{problem} Any change to the cluster remains. Free some space."))
         elif not process.is_broken_pipe(error):  # the reader closed the pipe, as `| head` does
             raise
         # Keep Python from reporting the unflushed output at exit.

@@ -618,8 +618,21 @@ def test_output_to_a_full_disk_is_an_error_without_a_traceback() -> None:
     command = [sys.executable, "-m", "holdfast.client.cli.main", "version"]
     done = subprocess.run(["sh", "-c", 'exec "$@" >/dev/full', "-", *command], capture_output=True, text=True)
     assert done.returncode == 1
-    assert "cannot write the output: No space left on device" in done.stderr
+    assert "cannot write the output or a file: No space left on device" in done.stderr
     assert "Traceback" not in done.stderr
+
+
+@pytest.mark.parametrize("program", ["holdfast.client.cli.main", "holdfast.server.main"])
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+def test_truncated_output_is_an_error(tmp_path: Path, program: str, unbuffered: str) -> None:
+    limited = ["sh", "-c", 'ulimit -f 1; exec "$@"', "-", sys.executable, "-B", "-m", program, "--help"]
+    with (tmp_path / "out").open("wb") as out:
+        done = subprocess.run(
+            limited, stdout=out, stderr=subprocess.PIPE, env=os.environ | {"PYTHONUNBUFFERED": unbuffered}
+        )
+    assert (tmp_path / "out").stat().st_size in (512, 1024), "the write was partial"
+    assert done.returncode != 0
+    assert b"File too large" in done.stderr
 
 
 def test_ctrl_c_exits_by_sigint(tmp_path: Path) -> None:
