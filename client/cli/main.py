@@ -199,7 +199,10 @@ def _run_and_exit(*, vault_name: str) -> None:
     app = App(vault_name=vault_name)
     try:
         code = 0 if _handle_completion(app) else run(sys.argv[1:], app)
-        sys.stdout.flush()
+        if code != -signal.SIGINT:  # after Ctrl-C, do not wait for a reader that has stalled
+            sys.stdout.flush()
+    except KeyboardInterrupt:
+        code = -signal.SIGINT
     except OSError as error:
         if process.is_out_of_space(error):
             problem = f"cannot write the output or a file: {error.strerror}. What was written is incomplete."

@@ -635,6 +635,25 @@ def test_truncated_output_is_an_error(tmp_path: Path, program: str, unbuffered: 
     assert b"File too large" in done.stderr
 
 
+def test_ctrl_c_ends_a_command_whose_reader_has_stalled() -> None:
+    interrupted = (
+        "import signal; from holdfast.client.cli.main import main;"
+        "signal.signal(signal.SIGALRM, signal.default_int_handler); signal.alarm(1); main()"
+    )
+    unread, full = os.pipe()
+    try:
+        os.set_blocking(full, False)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                os.write(full, b"x" * 4096)
+        os.set_blocking(full, True)
+        done = subprocess.run([sys.executable, "-c", interrupted, "--version"], stdout=full, timeout=60)
+    finally:
+        os.close(unread)
+        os.close(full)
+    assert done.returncode == -signal.SIGINT
+
+
 def test_ctrl_c_exits_by_sigint(tmp_path: Path) -> None:
     os.mkfifo(value := tmp_path / "value")
     command = [sys.executable, "-m", "holdfast.client.cli.main", "kv", "put", "secret/a", f"a=@{value}"]
