@@ -10,15 +10,16 @@ import signal
 import sys
 from typing import NoReturn
 
-from holdfast.common import standard_output
-
 
 def prepare_streams() -> None:
     """Open missing standard streams, and make redirected output the same bytes on every system."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:  # closed by a scheduler: a socket would reuse the descriptor
             setattr(sys, name, open(os.devnull, mode))  # noqa: SIM115
-    standard_output.ensure_buffered()
+    if getattr(sys.stdout, "write_through", False):  # unbuffered; other starts do not pay for the import
+        from holdfast.common import standard_output
+
+        standard_output.ensure_buffered()
     if sys.platform == "win32":  # the default code page and CRLF would alter a secret
         for stream in (sys.stdout, sys.stderr):
             if isinstance(stream, io.TextIOWrapper):
