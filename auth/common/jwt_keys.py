@@ -15,6 +15,7 @@ from typing import Annotated, Any
 
 import jwt
 import msgspec
+import structlog
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from cryptography.x509 import load_pem_x509_certificate
@@ -44,6 +45,8 @@ PEM_BYTES_MAX = 64 * 1024
 _REDIRECTS_MAX = 3
 _WHO = "the JWT issuer"
 _WELL_KNOWN = "/.well-known/openid-configuration"
+
+log = structlog.stdlib.get_logger(__name__)
 
 
 class Config(Redacted, frozen=True, kw_only=True):
@@ -153,9 +156,12 @@ def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
         jwks_url = check_discovered_url(provider(discovery_url, ca_pem).get("jwks_uri"), "jwks_uri", discovery_url)
     keys = fetch_json(_WHO, jwks_url, ca_pem, redirects=_REDIRECTS_MAX)
     try:
-        parse(json.dumps(keys))
+        usable = parse(json.dumps(keys))
     except ValueError:
         raise InvalidArgument("the JWKS at this URL contains no usable keys", field="jwks_url") from None
+    if private := [str(key.key_id or "") for key in usable if hasattr(key.key, "private_bytes")]:
+        advice = "anyone who reads the issuer's key set can sign JWTs: replace these keys, and publish only public ones"
+        log.warning("jwks_has_private_key", key_ids=private, message=advice)
     return json.dumps(keys)
 
 

@@ -165,6 +165,20 @@ async def test_published_private_rsa_key_admits_nobody_and_blocks_no_other_key(
         verify_jwt(forged, [leaked], ())
 
 
+@pytest.mark.parametrize("is_private", [False, True])
+async def test_published_private_key_is_logged_without_its_value(
+    signer: Issuer, monkeypatch: pytest.MonkeyPatch, is_private: bool
+) -> None:
+    ((key_id, key),) = signer.keys.items()
+    published = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key if is_private else key.public_key()))
+    monkeypatch.setattr(signer, "answer", lambda _path: json.dumps({"keys": [published | {"kid": key_id}]}).encode())
+    with capture_logs() as logs:
+        node = await node_with(signer)
+    assert [line["key_ids"] for line in logs if line["event"] == "jwks_has_private_key"] == [[key_id]] * is_private
+    assert published.get("d", published["x"]) not in str(logs)
+    await login(node, token(node, signer))
+
+
 async def test_claims_map_to_alias_groups_and_metadata(signer: Issuer) -> None:
     role = {
         "user_claim": "/user/mail",
