@@ -19,6 +19,7 @@ from holdfast.core.audit_search.engine import AuditSearchEngine
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.core.binary.backends import Backends
 from holdfast.core.dry_run.engine import DryRunEngine
+from holdfast.core.fairness.limit import LimitRegistry
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.imports.engine import ImportEngine
 from holdfast.core.leases.engine import lease_mounts
@@ -27,12 +28,8 @@ from holdfast.core.leases.unmounting import SecondariesNeed, Unmounter
 from holdfast.core.logins.engine import lockout_mounts
 from holdfast.core.managed_keys.engine import ManagedKeysEngine
 from holdfast.core.managed_keys.grants import Grants
-from holdfast.core.mounts.diagnostics import CheckMembers, Diagnostics
-from holdfast.core.mounts.introspection import Introspection
 from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.stored_names import StoredNames
-from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
@@ -43,6 +40,7 @@ from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.role import NO_REPLICATION, ClusterRole
+from holdfast.core.pipeline.stored_names import StoredNames
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
@@ -58,8 +56,10 @@ from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.recovery.restore.engine import RepairEngine
 from holdfast.core.recovery.restore.passwords import RunSubrequest
 from holdfast.core.removal.engine import RemovalEngine
-from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.strict_requests.engine import strict_requests_mount
+from holdfast.core.sys.diagnostics import CheckMembers, Diagnostics
+from holdfast.core.sys.introspection import Introspection
+from holdfast.core.sys.system import system_mounts
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.vault_mode.engine import vault_mode_mount
 from holdfast.core.watch.subscription import events_mount

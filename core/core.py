@@ -22,7 +22,7 @@ from holdfast.common.json_codec import is_expensive_value
 from holdfast.core import audit, tokens
 from holdfast.core.assembly import Guards, Plugins, Settings, build_router
 from holdfast.core.audit import AuditSource
-from holdfast.core.background.worker_pool import WORKER_NICE, WorkerPool
+from holdfast.core.fairness.budget import current_account
 from holdfast.core.identity.oidc.issuer import store_cluster_address
 from holdfast.core.measurements import Measurements
 from holdfast.core.mounts.scope import ROOT
@@ -65,7 +65,7 @@ from holdfast.core.reads.read_check import ReadCheck
 from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
 from holdfast.core.reads.watch_authorization import RequestCheck, WatchAuthorizer
 from holdfast.core.request import Request, Response
-from holdfast.core.shares.budget import current_account
+from holdfast.core.scheduling.worker_pool import WORKER_NICE, WorkerPool
 from holdfast.core.strict_requests.check import DoubtReporter
 from holdfast.core.strict_requests.spellings import may_be_doubtful
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with

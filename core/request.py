@@ -306,7 +306,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     stored: has no effect.
     status: the HTTP status of a response that reports failures or queued work; 0 for a normal response.
     act: an external side effect to run before responding. The operation must declare `writes`.
-    follow_up: further writes before responding (`pipeline/follow_up.py`). For system engines only.
+    follow_up: further writes before responding (`follow_up.py`). For system engines only.
     audit_as_one_hash: the audit log records one hash of `data`. For large reports, whose values need no separate hash.
     auth_entry: the `TokenEntry` that `auth` describes, for the audit log. It is not sent. For system engines only.
     acme_identifiers: the (type, value) pairs of a finalized ACME order, which count as one client. They are not sent.

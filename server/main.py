@@ -22,7 +22,7 @@ from holdfast.server.configuration.convert import config_commands
 from holdfast.server.diagnose.command import diagnose
 from holdfast.server.join.command import join
 from holdfast.server.process.exits import EXIT_ERROR, EXIT_FATAL
-from holdfast.server.recovery.command import recover
+from holdfast.server.quorum_recovery.command import recover
 from holdfast.server.rollback.command import rollback, rollback_forecast
 from holdfast.server.seal.vault_seal import unwrap_vault_key
 from holdfast.server.upgrade.command import upgrade_review

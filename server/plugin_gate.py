@@ -7,8 +7,8 @@ from collections.abc import Callable
 from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.core.binary.host.permit import current_permit
 from holdfast.core.imports.state import STATE_PATH, decode_state
+from holdfast.core.plugin_host.permit import current_permit
 from holdfast.proto.errors import NotLeader, Unavailable
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.storage.barrier import Barrier

@@ -23,11 +23,11 @@ from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod
 from holdfast.auth.userpass import UserpassMethod
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin import Engine, Field, PathSpec
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections

@@ -25,6 +25,7 @@ from holdfast.core.audit_search.lines import parse_address
 from holdfast.core.audit_search.messages import DENIED, SUCCESS, Filter, Query, Result
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
 from holdfast.core.identity.names import add_names
+from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.vault_rights import needs_create
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
@@ -32,11 +33,10 @@ from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
 from holdfast.core.policy.conditions import Conditions
 from holdfast.core.policy.evaluation import FilteredList
-from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.policy.store import policy_name
-from holdfast.core.policy.templates import Subject
+from holdfast.core.policy_names import WRAPPING_POLICY
 from holdfast.core.tokens import ROOT_POLICY
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 

@@ -12,6 +12,7 @@ import msgspec
 
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.messages import HASH_PREFIX
+from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.router import MatchedPath, MountedEngine
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
@@ -19,7 +20,6 @@ from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, 
 from holdfast.core.policy.engine import FindPath
 from holdfast.core.policy.evaluation import Evaluator, Outcome
 from holdfast.core.policy.store import StoredPolicies
-from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Operation
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented

@@ -21,7 +21,7 @@ from holdfast.core.identity import cached_policies_of, identity_prefix, policies
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.names import add_names
-from holdfast.core.mounts.kv_paths import resolve_api_path
+from holdfast.core.identity_templates import UNKNOWN, Subject
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
@@ -33,9 +33,9 @@ from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason
 from holdfast.core.policy.evaluation import operation_spec
-from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
+from holdfast.core.policy.kv_paths import resolve_api_path
 from holdfast.core.policy.rules import Capability, Rule
-from holdfast.core.policy.templates import UNKNOWN, Subject
+from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, global_store, tokens_prefix
 from holdfast.core.tokens import roles as token_roles
 from holdfast.core.tokens.store import by_hash

@@ -14,7 +14,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.forms import Policies
-from holdfast.core.policy.names import DEFAULT_POLICY
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.proto.errors import NotFound, Unimplemented
 
 _GROUP_PATTERNS = ("groups/{name}", "groups/{name...}")

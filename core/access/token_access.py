@@ -17,6 +17,7 @@ from holdfast.core.audit_search.parameters import (
 )
 from holdfast.core.identity import cached_policies_of
 from holdfast.core.identity.names import find_names
+from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import ROOT_ID, Scope
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext
@@ -24,7 +25,6 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.patterns import overlaps
 from holdfast.core.policy.rules import Capability
-from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens import ROOT_POLICY, TokenEntry, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX
 from holdfast.proto.errors import InvalidArgument, PermissionDenied

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.core.background.mount_index import MountIndex, Tables
-from holdfast.core.background.throttle import REST_S
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, find_mount_table
@@ -21,6 +20,7 @@ from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.helpers.candidate_index import BUILDING, COMPLETE, CandidateIndex
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.walking import walk
+from holdfast.core.scheduling.throttle import REST_S
 from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import Report, checked_job

@@ -21,12 +21,12 @@ from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.namespaces import NamespacePath
-from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.policy.acl import Decision
 from holdfast.core.request import URI_HEADER, AuditedHeader, Operation, Request, Response, StoredJson
+from holdfast.core.request_data import canonical_json, is_prepared
 from holdfast.core.tokens import TokenEntry
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
 

@@ -21,7 +21,6 @@ from holdfast.core.audit_search.parameters import (
     requested_timeout_s,
 )
 from holdfast.core.identity.names import add_names
-from holdfast.core.mounts.kv_paths import audited_paths
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table
@@ -42,6 +41,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import ENTITY_ID
+from holdfast.core.policy.kv_paths import audited_paths
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction

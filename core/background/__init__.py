@@ -1,1 +1,1 @@
-"""Work outside the request path: periodic jobs, cleanup and worker threads."""
+"""The work of the leader outside the request path: periodic jobs and cleanup."""

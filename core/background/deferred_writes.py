@@ -14,11 +14,11 @@ import structlog
 from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.background.mount_index import MountIndex, Tables
-from holdfast.core.background.work_set import WorkSet
 from holdfast.core.identity import provisional
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.scheduling.work_set import WorkSet
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES

@@ -12,7 +12,6 @@ from typing import Protocol
 import structlog
 
 from holdfast.core.background.mount_index import MountIndex, Tables
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import obligations, repointing
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.retention import RetentionScan
@@ -24,6 +23,7 @@ from holdfast.core.namespaces.table import TABLE_PATH, build_next_namespaces, st
 from holdfast.core.plugin.helpers.deleted_connections import LOCAL_INDEX, SHARED_INDEX
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.inconsistency import (
     isolated,
 )

@@ -31,8 +31,8 @@ from holdfast.core.background import schedule_review
 from holdfast.core.background.item_failures import WHOLE_STEP, ItemFailures, StepItems
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.sorted_folders import SortedFolders
-from holdfast.core.background.work_set import WorkSet
-from holdfast.core.background.worker_pool import Jobs, WorkerPool
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.queue import FairQueue, Tenant
 from holdfast.core.imports.state import is_activated
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
@@ -45,9 +45,9 @@ from holdfast.core.plugin.requester import Requester
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.recovery.restore.rotation_holds import find_hold
 from holdfast.core.request import Operation
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.queue import FairQueue, Tenant
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.scheduling.work_set import WorkSet
+from holdfast.core.scheduling.worker_pool import Jobs, WorkerPool
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import Fatal
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import (

@@ -28,7 +28,6 @@ from holdfast.core.attention.scan import MountChecks, Scan
 from holdfast.core.background.folder_cache import FolderCache
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.record_counts import RecordCounts
-from holdfast.core.background.throttle import REST_S
 from holdfast.core.background.token_groups import TokenCensus, TokenGroups
 from holdfast.core.identity import identity_prefix
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -38,6 +37,7 @@ from holdfast.core.plugin.attention import AttentionContext, Reason
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.usage import Measure, UsageContext
+from holdfast.core.scheduling.throttle import REST_S
 from holdfast.core.tokens import tokens_prefix
 from holdfast.proto.errors import Unavailable
 from holdfast.storage.barrier import Barrier

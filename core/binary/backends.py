@@ -16,10 +16,6 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_codec
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.binary.callbacks import Callbacks
-from holdfast.core.binary.host.connection import Connection
-from holdfast.core.binary.host.permit import current_permit
-from holdfast.core.binary.host.plugin_host import PluginHost
-from holdfast.core.binary.host.rpc import RpcError
 from holdfast.core.binary.location import Location
 from holdfast.core.binary.storage import PluginStorage
 from holdfast.core.binary.system_view import SystemView
@@ -36,6 +32,10 @@ from holdfast.core.mounts.table import (
 )
 from holdfast.core.plugin import records
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
+from holdfast.core.plugin_host.connection import Connection
+from holdfast.core.plugin_host.permit import current_permit
+from holdfast.core.plugin_host.plugin_host import PluginHost
+from holdfast.core.plugin_host.rpc import RpcError
 from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 from holdfast.storage.barrier import Barrier

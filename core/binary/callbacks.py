@@ -8,9 +8,9 @@ from typing import Any
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from holdfast.core.binary.host.rpc import RpcError
 from holdfast.core.binary.storage import PluginStorage
 from holdfast.core.binary.system_view import SystemView
+from holdfast.core.plugin_host.rpc import RpcError
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 

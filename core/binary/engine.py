@@ -13,13 +13,13 @@ from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.leader_loop import PAUSE_S
 from holdfast.core.binary import translation
 from holdfast.core.binary.backends import Backends
-from holdfast.core.binary.host import catalog
 from holdfast.core.binary.location import Location, connection_of
 from holdfast.core.binary.translation import SECOND, data_of, plugin_error
 from holdfast.core.mounts.table import BINARY_TYPE, BinaryPlugin, Kind, Mount, SpecialPaths
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.internal.context import Compute, run_without_thread
 from holdfast.core.plugin.leasing import BINARY_PRIVATE_BYTES_MAX, ImportedLease, LeaseContext, RenewalRejected
+from holdfast.core.plugin_host import catalog
 from holdfast.core.request import Login, NewLease
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, NotLeader, OutcomeUnknown, Unavailable

@@ -18,7 +18,7 @@ from holdfast.core.mounts.table import MountConfig, mount_table
 from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Response
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unimplemented
 from holdfast.proto.v1 import plugin_backend_pb2 as pb

@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.mounts.table import BinaryPlugin, Kind, Mount
-from holdfast.core.policy.names import DEFAULT_POLICY
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.request import Login, NewLease, Operation, RawBody, Response, TokenType
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.proto.errors import (

@@ -18,7 +18,7 @@ from holdfast.core.client_count.settings import SETTINGS_PATH, Month, load_setti
 from holdfast.core.client_count.store import ACME, PAGE_CLIENTS, Client
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
 from holdfast.core.mounts.table import mount_table
-from holdfast.core.policy.names import WRAPPING_POLICY
+from holdfast.core.policy_names import WRAPPING_POLICY
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.entries import ROOT_POLICY
 from holdfast.proto.errors import HoldfastError, NotFound

@@ -14,7 +14,6 @@ from typing import Any, NoReturn
 import msgspec
 
 from holdfast.core.access.evaluator import Evaluation, Unknowns
-from holdfast.core.background.worker_pool import Memo
 from holdfast.core.dry_run.messages import UNKNOWN, has_unknown
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.undeclared_parameters import declared_only
@@ -27,6 +26,7 @@ from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.decision_cache import DecisionCache, Session
+from holdfast.core.scheduling.worker_pool import Memo
 from holdfast.core.tokens import INVALID_TOKEN_MESSAGE, AuthenticatedToken
 from holdfast.proto.errors import HoldfastError, Unauthenticated
 from holdfast.storage.transaction import Transaction

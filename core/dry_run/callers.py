@@ -12,12 +12,12 @@ import msgspec
 
 from holdfast.core.identity import cached_policies_of, with_identity
 from holdfast.core.identity.provisional import find_entity
+from holdfast.core.identity_templates import EntityPolicies, Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces import canonical
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import TokenType
-from holdfast.core.policy.templates import EntityPolicies, Subject
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry, global_store, store
 from holdfast.storage.transaction import Transaction
 

@@ -15,9 +15,9 @@ from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.provisional import provisional_prefix
+from holdfast.core.identity_templates import AliasFacts, EntityPolicies, GroupFacts, Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
-from holdfast.core.policy.templates import AliasFacts, EntityPolicies, GroupFacts, Subject
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.shared_values import SharedValues

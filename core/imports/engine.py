@@ -33,10 +33,10 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
-from holdfast.core.policy.names import policy_prefix
+from holdfast.core.policy_names import policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
 from holdfast.core.tokens.store import entry_at
-from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction

@@ -11,8 +11,8 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from holdfast.common import json_codec
-from holdfast.core.binary.host.permit import permitting_revocations
 from holdfast.core.drill import check_not_drill
+from holdfast.core.follow_up import Commit
 from holdfast.core.imports.manifest import stored_manifest
 from holdfast.core.imports.state import import_state
 from holdfast.core.leases import store
@@ -22,7 +22,6 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import (
     HandlerContext,
     IfEmpty,
@@ -38,6 +37,7 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import Hooks
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.plugin_host.permit import permitting_revocations
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.transaction import Transaction

@@ -8,11 +8,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from holdfast.core.fairness.queue import Tenant
+from holdfast.core.follow_up import Commit, FollowUpFailed
 from holdfast.core.leases.obligations import hand_over, keep_all
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, MountTable
 from holdfast.core.outbound.caller import calling_for
-from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers import left_in_place
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
@@ -20,7 +21,6 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.obligations import Obligation
 from holdfast.core.plugin.periodic import PERIODIC_CALL_S
 from holdfast.core.plugin.removals import KeyPropagating, Removal, Removals
-from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage import compatibility
 from holdfast.storage.bad_records import BadRecord

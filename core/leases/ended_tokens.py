@@ -10,12 +10,12 @@ from collections.abc import Callable
 from datetime import datetime
 
 from holdfast.core.background.garbage_collection import remove_below
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration
 from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.internal import legacy_markers
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.tokens.store import AuthenticatedToken, Cleanup, tokens_prefix

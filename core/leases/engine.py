@@ -15,6 +15,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from holdfast.core.follow_up import Commit, FollowUpFailed
 from holdfast.core.leases import expiration, importing, prefixes, resolution, revocation_jobs, store
 from holdfast.core.leases.after_rollback import AfterRollback
 from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_effects
@@ -32,7 +33,6 @@ from holdfast.core.leases.wrapping_revocation import also_revoke_wrapping_tokens
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import (
     Boolean,
     Duration,

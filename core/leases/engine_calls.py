@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
-from holdfast.core.binary.host.permit import current_permit
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.table import BINARY_TYPE
@@ -28,9 +28,9 @@ from holdfast.core.plugin.leasing import (
     RenewalRejected,
 )
 from holdfast.core.plugin.removals import RemovalWaits
+from holdfast.core.plugin_host.permit import current_permit
 from holdfast.core.policy.passwords import generate_password
-from holdfast.core.shares.queue import Tenant
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import (
     Cancelled,
     Fatal,

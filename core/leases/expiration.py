@@ -10,11 +10,11 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage import compatibility
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.inconsistency import (

@@ -4,7 +4,7 @@ All work is found through time-ordered indexes in storage, so a new leader loads
 
 Each queue is processed in order of time, in fair shares. Requests have priority: marking never outpaces
 revocation, and the rate drops as event loop lag or sync time grows, since reads wait for both. The work sleeps for
-2 ms after every few leases (`background/throttle.py`). Scans skip the RocksDB tombstones in a slot (10 ms for 10,000),
+2 ms after every few leases (`scheduling/throttle.py`). Scans skip the RocksDB tombstones in a slot (10 ms for 10,000),
 so with a backlog they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a
 second is halved. Metrics report the queue's length and age.
 """
@@ -25,6 +25,8 @@ from holdfast.cluster.beat import until_beat_s
 from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.imports.state import Phase, import_state, is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.empty_folders import EmptyFolders
@@ -39,8 +41,6 @@ from holdfast.core.leases.times import SLOT_S
 from holdfast.core.leases.upcoming import UpcomingLeases
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import Engine
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens.store import Cleanup
 from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent
 from holdfast.storage.barrier import Barrier

@@ -8,7 +8,6 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import revocation_jobs, store
 from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry
@@ -33,6 +32,7 @@ from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.import_paths import Timestamp
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import ImportedLease
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
 from holdfast.proto.errors import InvalidArgument

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.times import overdue
 from holdfast.core.plugin import StorageView
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.inconsistency import isolated
 
 PAGE = 100

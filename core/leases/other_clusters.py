@@ -13,11 +13,11 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.core.follow_up import Commit, FollowUpFailed
 from holdfast.core.leases import prefixes, store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import HandlerContext, Response
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.barrier import Barrier

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from holdfast.common import json_codec
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.plugin import records
 from holdfast.core.plugin.helpers.deleted_connections import Retention
 from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
 

@@ -17,7 +17,6 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration, store
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, Postponed
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -26,6 +25,7 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import TRIES_MAX, overdue, retry_at
 from holdfast.core.plugin import Engine, StorageView
 from holdfast.core.plugin.helpers.due_index import AGAIN_S
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent, InvalidArgument, Sealed
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from holdfast.core.shares.queue import FairQueue, Tenant
+from holdfast.core.fairness.queue import FairQueue, Tenant
 
 TOGETHER_MAX = 25
 """The maximum number of leases in one revocation batch."""

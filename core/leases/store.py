@@ -22,10 +22,10 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.entries import EXPLICIT_SUFFIX, LeaseEntry, LeaseState, decode, encode
 from holdfast.core.leases.times import SLOT_S, overdue, slot, slot_start
 from holdfast.core.plugin import StorageView
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.bad_records import MissingRecord, undecodable
 from holdfast.storage.inconsistency import (
     isolated,

@@ -17,13 +17,13 @@ from functools import partial
 
 import msgspec
 
+from holdfast.core.follow_up import Commit, FollowUpFailed
 from holdfast.core.leases import token_prefix_scan
 from holdfast.core.leases.prefixes import mounts_under
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.token_prefix_scan import count_response, find_tokens, revoke_page
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.tokens import global_store, revoked_prefixes
 from holdfast.core.tokens.entries import TokenEntry

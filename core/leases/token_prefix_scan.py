@@ -12,12 +12,12 @@ from functools import partial
 
 import msgspec
 
-from holdfast.core.background.throttle import throttle
+from holdfast.core.follow_up import Commit
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.revoked_prefixes import canonical_paths, is_below, is_revocable

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
+from holdfast.core.follow_up import Commit, FollowUpFailed
 from holdfast.core.imports.state import is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
 from holdfast.core.leases.deletions import (
@@ -40,7 +41,6 @@ from holdfast.core.mounts.abandoned_hsm_keys import warn_of_hsm_keys
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable, find_mount_table
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine, HandlerContext, Response
 from holdfast.core.plugin.helpers import left_in_place

@@ -8,9 +8,9 @@ from __future__ import annotations
 import math
 from datetime import datetime
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.plugin import StorageView
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.inconsistency import isolated
 
 PRECISION_S = 0.25

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import msgspec
 
+from holdfast.core.follow_up import Commit
 from holdfast.core.leases import token_prefix_scan
 from holdfast.core.leases.token_prefix_revocation import revoke_tokens
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, Response
 from holdfast.core.plugin.names import paced
 from holdfast.core.tokens.revoked_prefixes import is_below

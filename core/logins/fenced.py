@@ -10,9 +10,9 @@ import hashlib
 from datetime import datetime
 
 from holdfast.core.identity.mfa.logins import LoginOrigin
+from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.logins.token_issue import resolve_entity, token_type
 from holdfast.core.plugin import FeatureLevel, Login, TokenType
-from holdfast.core.policy.templates import EntityPolicies
 from holdfast.storage.transaction import Transaction
 
 

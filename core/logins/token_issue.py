@@ -9,11 +9,11 @@ from typing import Any
 from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.identity.sites import site_of
+from holdfast.core.identity_templates import EntityPolicies, Subject
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
-from holdfast.core.policy.names import DEFAULT_POLICY
-from holdfast.core.policy.templates import EntityPolicies, Subject
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import store, tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import auth_of

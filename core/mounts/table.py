@@ -130,7 +130,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unused: bool = False
     imported_accessor: str = ""
     alias: str = ""
-    """The name with which the mount was enabled, if that is not `type` (see `aliases.py`)."""
+    """The name with which the mount was enabled, if that is not `type` (see `sys/aliases.py`)."""
     implied_version: bool = False
     """The option `version` of a KV mount was not given, and is the default of Vault's API."""
     null_options: bool = False

@@ -16,6 +16,7 @@ from uuid import UUID
 
 import msgspec
 
+from holdfast.core.follow_up import FollowUpFailed
 from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts.purge_protection import PROTECTED, is_namespace_protected
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -35,7 +36,6 @@ from holdfast.core.namespaces.table import (
     build_next_namespaces,
     stored_namespaces,
 )
-from holdfast.core.pipeline.follow_up import FollowUpFailed
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Json, Text
 from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map

@@ -31,7 +31,7 @@ from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.internal.accounts import UNDATED, Account
 from holdfast.core.plugin.internal.context import Caller
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
-from holdfast.core.policy.names import DEFAULT_POLICY
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import global_store, store
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.revoked_prefixes import is_below

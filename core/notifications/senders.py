@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.common.tasks import BackgroundTasks
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.imports.state import is_activated
 from holdfast.core.notifications import transport
 from holdfast.core.notifications.filters import selects_message
@@ -27,7 +28,6 @@ from holdfast.core.outbound.breaker import PROBE_INTERVAL_S
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin import FeatureLevel, records
-from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.inconsistency import checked
 from holdfast.storage.transaction import Transaction

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.attention.fallbacks import FallbackReports, ReadFallbacks, fallback_scans
 from holdfast.core.attention.scan import MountChecks, Scan
-from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.notifications.filters import may_select_below, selects_attention, selects_item, selects_type
@@ -26,7 +25,8 @@ from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason
 from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.plugin.names import paced
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.scheduling.throttle import throttle
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
 

@@ -12,9 +12,9 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
+from holdfast.core.fairness.queue import NODE, Tenant
 from holdfast.core.outbound.lanes import LaneKey
 from holdfast.core.outbound.resources import Resources, resources
-from holdfast.core.shares.queue import NODE, Tenant
 
 
 class Caller(NamedTuple):

@@ -6,9 +6,9 @@ from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.queue import Consumer
-from holdfast.core.shares.share import FairShare
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.queue import Consumer
+from holdfast.core.fairness.share import FairShare
 
 WAITING_MAX = 2048
 """The queue length of one lane."""

@@ -9,13 +9,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from holdfast.common.tasks import BackgroundTasks
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.share import FairShare
 from holdfast.core.outbound.destinations import Destinations
 from holdfast.core.outbound.fallback_log import FallbackLog
 from holdfast.core.outbound.lanes import Lanes
 from holdfast.core.outbound.pools import IDLE_MAX, IDLE_S, Pools
 from holdfast.core.outbound.slow_steps import SlowSteps
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.share import FairShare
 
 THREADS_MAX = 512
 """Threads are started on demand. They wait for the network, so they need no core."""

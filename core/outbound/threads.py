@@ -13,10 +13,10 @@ from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple, Self, TypeVar
 
 from holdfast.common.tasks import shield
+from holdfast.core.fairness.queue import NODE, Tenant
 from holdfast.core.outbound.attempts import CircuitOpen, is_caused_by
 from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
 from holdfast.core.outbound.resources import resources
-from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.proto.errors import Unavailable
 
 T = TypeVar("T")

@@ -56,7 +56,7 @@ from holdfast.core.strict_requests.spellings import may_be_doubtful
 from holdfast.core.tokens import AuthenticatedToken, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import (
     DENIED_BY_POLICIES,
     NO_ROUTE,

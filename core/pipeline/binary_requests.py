@@ -15,10 +15,10 @@ from holdfast.common.tasks import shield
 from holdfast.core.binary import translation
 from holdfast.core.binary.backends import Backend, Backends
 from holdfast.core.binary.location import Location
+from holdfast.core.deadline import Deadline
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.committer import Committer, Proposal
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.pipeline.filtered_lists import filter_response
 from holdfast.core.pipeline.idempotency import CLIENT_BYTES, Recorder, fingerprint

@@ -12,12 +12,11 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.audit import AuditTrail
-from holdfast.core.background.worker_pool import Memo
+from holdfast.core.deadline import Deadline
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces import NamespacePath
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext
@@ -25,6 +24,7 @@ from holdfast.core.plugin.side_effects import SideEffectContext
 from holdfast.core.policy.acl import Decision
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Operation, Request, Response, SideEffect
+from holdfast.core.scheduling.worker_pool import Memo
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.redacted import Redacted

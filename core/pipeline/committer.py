@@ -16,12 +16,12 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.fairness.backlog import LoginBacklog
+from holdfast.core.follow_up import FollowUp, FollowUpFailed
 from holdfast.core.pipeline.call import Call, CallKind, Evaluated, HandOver, Limits
 from holdfast.core.pipeline.contention import RecordQueues
-from holdfast.core.pipeline.follow_up import FollowUp, FollowUpFailed
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
 from holdfast.core.pipeline.sequential_writers import SequentialWriters
-from holdfast.core.shares.backlog import LoginBacklog
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,

@@ -9,13 +9,7 @@ from functools import partial
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.background.worker_pool import (
-    UNAUTHENTICATED_NICE,
-    Jobs,
-    Memo,
-    Runner,
-    WorkerPool,
-)
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.identity.engine import IDENTITY_PATH
 from holdfast.core.identity.names import find_names
 from holdfast.core.mounts.router import Route
@@ -32,7 +26,13 @@ from holdfast.core.plugin.internal.context import nobody
 from holdfast.core.plugin.internal.contract import Subrequest
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
-from holdfast.core.shares.queue import Tenant
+from holdfast.core.scheduling.worker_pool import (
+    UNAUTHENTICATED_NICE,
+    Jobs,
+    Memo,
+    Runner,
+    WorkerPool,
+)
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.storage.transaction import Transaction
 

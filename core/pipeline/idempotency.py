@@ -16,10 +16,10 @@ import hashlib
 
 import msgspec
 
-from holdfast.core.pipeline import response_codec
-from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.pipeline.request_data import canonical_json
+from holdfast.core import response_codec
+from holdfast.core.deadline import Deadline
 from holdfast.core.request import Request, RequestId, Response
+from holdfast.core.request_data import canonical_json
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, OutcomeUnknown, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, RequestRecord

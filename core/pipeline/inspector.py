@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core import tokens
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.http_settings import DEFAULT_SETTINGS, SETTINGS_PATH, HttpSettings, decode_settings
 from holdfast.core.mounts.resolved_route import ResolvedRoute, resolve_route
 from holdfast.core.mounts.scope import ROOT
@@ -17,9 +18,8 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import tenant_of
 from holdfast.core.request import PATH_BYTES_MAX, Consistency, Operation, Request
-from holdfast.core.shares.queue import Tenant
 from holdfast.core.strict_requests.state import STRICT_REQUESTS_PATH, decode_strict_requests
-from holdfast.core.vault_mode.state import SETTING_PATH, decode_vault_mode
+from holdfast.core.vault_mode_setting import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
 
 _CATCH_UP_S = 2.0

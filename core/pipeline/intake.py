@@ -13,14 +13,15 @@ from holdfast.cluster.alarms import Alarms
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
+from holdfast.core import request_data
 from holdfast.core.audit import AuditSource, AuditTrail
 from holdfast.core.audit.trail import CANCELLED
+from holdfast.core.deadline import EXPIRED, Deadline
 from holdfast.core.mounts.paths import split
 from holdfast.core.namespaces import canonical
-from holdfast.core.pipeline import idempotency, request_data
+from holdfast.core.pipeline import idempotency
 from holdfast.core.pipeline.call import Call, CallKind, HandOver
 from holdfast.core.pipeline.committer import Committer
-from holdfast.core.pipeline.deadline import EXPIRED, Deadline
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.internal.hooks import Hooks
 from holdfast.core.quotas.limiter import RateLimiter

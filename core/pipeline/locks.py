@@ -10,8 +10,8 @@ from collections import deque
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import NoReturn
 
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.share import RETRY_AFTER_MS, end_of_wait
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.share import RETRY_AFTER_MS, end_of_wait
 from holdfast.proto.errors import Overloaded
 
 LONG_QUEUE = 8

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from holdfast.core.deadline import Deadline
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, CallKind
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.intake import LEADER_WAIT_S, Intake
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import Unauthenticated

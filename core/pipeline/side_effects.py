@@ -26,6 +26,9 @@ import structlog
 
 from holdfast.cluster.peer.stats import RateLimitedLog
 from holdfast.common.tasks import shield
+from holdfast.core.deadline import Deadline
+from holdfast.core.fairness.queue import Tenant
+from holdfast.core.fairness.share import FairShare
 from holdfast.core.leases import store
 from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -38,7 +41,6 @@ from holdfast.core.outbound.resources import CALLS_PER_DESTINATION_MAX, WAITING_
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Intent, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import tenant_of, view_of
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.plugin.side_effects import (
     SIDE_EFFECT_S,
@@ -48,8 +50,6 @@ from holdfast.core.plugin.side_effects import (
     SteppedSideEffect,
 )
 from holdfast.core.request import NewLease, Response, SideEffect
-from holdfast.core.shares.queue import Tenant
-from holdfast.core.shares.share import FairShare
 from holdfast.proto.errors import (
     Corruption,
     FailedPrecondition,

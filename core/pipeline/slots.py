@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.core.pipeline import idempotency, request_data
+from holdfast.core import request_data
+from holdfast.core.fairness.queue import Tenant
+from holdfast.core.fairness.share import FairShare
+from holdfast.core.pipeline import idempotency
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.request import Request
-from holdfast.core.shares.queue import Tenant
-from holdfast.core.shares.share import FairShare
 
 WAITING_DATA_BYTES_MAX = 128 * 1024
 """A request with more data is rejected instead of waiting, which bounds the memory of the queue."""

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from holdfast.core.mounts.router import Route
-from holdfast.core.mounts.stored_names import OTHER_SPELLING
 from holdfast.core.pipeline.call import HandOver
+from holdfast.core.pipeline.stored_names import OTHER_SPELLING
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.helpers.spellings import find_spellings
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type

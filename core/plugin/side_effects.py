@@ -27,8 +27,8 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 from holdfast.common.tasks import shield
+from holdfast.core.deadline import Deadline
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.internal.aliases import field_aliases
 from holdfast.core.request import SideEffect
 from holdfast.proto.errors import HoldfastError

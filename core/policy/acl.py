@@ -18,13 +18,13 @@ from typing import Any, Protocol
 
 import msgspec
 
+from holdfast.core.identity_templates import Subject, UnsafePattern
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy.conditions import DETAILS, Conditions, Factor, UnmetCondition
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.patterns import Trie, overlaps, priority
 from holdfast.core.policy.rules import NO_NAMES, Allowed, Capability, Rule
-from holdfast.core.policy.templates import Subject, UnsafePattern
 from holdfast.core.request import Operation
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.storage.transaction import Transaction

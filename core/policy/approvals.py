@@ -16,20 +16,20 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.common import json_codec
+from holdfast.core import response_codec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
+from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import PAGING, paced, read_page
 from holdfast.core.policy.conditions import Factor
-from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Request
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, by_accessor, tokens_prefix
 from holdfast.core.tokens.store import address_allowed, by_hash, effective_expiration, entry_at

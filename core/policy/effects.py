@@ -16,8 +16,8 @@ from holdfast.core.plugin import OperationSpec
 from holdfast.core.plugin.effects import Check, EffectRequest, RouteEffect
 from holdfast.core.policy.acl import AccessRequest, Decision, MergedRules, Reason
 from holdfast.core.policy.extensions import Extension, extension_of
-from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.policy.parameters import implied_denial
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.request import Operation
 
 NOT_GRANTING = (Reason.NO_RULE, Reason.DENIED, Reason.MISSING, Reason.SUDO)

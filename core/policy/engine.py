@@ -16,7 +16,7 @@ from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import cached_policies_of
 from holdfast.core.identity.context import alias_mounts
-from holdfast.core.mounts.kv_paths import find_kv_path, resolve_api_path
+from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -48,6 +48,7 @@ from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
+from holdfast.core.policy.kv_paths import find_kv_path, resolve_api_path
 from holdfast.core.policy.lint import (
     empty_restrictions,
     listable_denied_folders,
@@ -56,7 +57,6 @@ from holdfast.core.policy.lint import (
     unmatchable_rules,
     weak_restrictions,
 )
-from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
@@ -67,11 +67,11 @@ from holdfast.core.policy.store import (
     policy_text,
 )
 from holdfast.core.policy.subscriptions import decide_events
-from holdfast.core.policy.templates import EntityPolicies
+from holdfast.core.policy_names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.resolution import TokenName
-from holdfast.core.vault_mode.state import read_setting
+from holdfast.core.vault_mode_setting import read_setting
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
 

@@ -26,9 +26,9 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.policy.names import WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Rule, patterns_of, read
 from holdfast.core.policy.store import BLOCKING_TEXT, check_parsable_by_all_nodes, encode_policy, policy_name
+from holdfast.core.policy_names import WRAPPING_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
 

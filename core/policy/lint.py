@@ -11,12 +11,12 @@ from itertools import islice
 from holdfast.common.blank_lists import is_blank_list
 from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
 from holdfast.common.kv_paths import KvPath
-from holdfast.core.mounts.kv_paths import NOT_KV_PREFIXES
+from holdfast.core.identity_templates import UNKNOWN, Directive
 from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.effects import NOT_GRANTING
+from holdfast.core.policy.kv_paths import NOT_KV_PREFIXES
 from holdfast.core.policy.patterns import intersect, priority
 from holdfast.core.policy.rules import Capability, Rule
-from holdfast.core.policy.templates import UNKNOWN, Directive
 from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name

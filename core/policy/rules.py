@@ -14,11 +14,12 @@ from typing import Any
 
 from holdfast.common.empty_settings import is_empty_setting
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, reject
+from holdfast.core import identity_templates as templates
+from holdfast.core.identity_templates import Template
 from holdfast.core.plugin import Duration
-from holdfast.core.policy import conditions, templates
+from holdfast.core.policy import conditions
 from holdfast.core.policy.conditions import Conditions
 from holdfast.core.policy.list_filter import LIST_FILTER_KEY, ListFilter, read_list_filter
-from holdfast.core.policy.templates import Template
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
 

@@ -17,16 +17,16 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from holdfast.common.default_policy import DEFAULT_TEXT
+from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
 from holdfast.core.policy.list_filter import LIST_FILTER_KEY
-from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
-from holdfast.core.policy.templates import Subject
+from holdfast.core.policy_names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
-from holdfast.core.vault_mode.state import read_setting
+from holdfast.core.vault_mode_setting import read_setting
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.bad_records import UndecodableRecord
 from holdfast.storage.decoding import FORMAT, decode_record

@@ -10,7 +10,6 @@ from typing import Any
 from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.common.kv_paths import KvPath
-from holdfast.core.mounts.kv_paths import locate_kv_path
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
@@ -18,6 +17,7 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
+from holdfast.core.policy.kv_paths import locate_kv_path
 from holdfast.core.policy.lint import (
     empty_restrictions,
     listable_denied_folders,
@@ -28,7 +28,7 @@ from holdfast.core.policy.lint import (
 )
 from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import StoredPolicies, list_level_requirements
-from holdfast.core.vault_mode.state import read_setting
+from holdfast.core.vault_mode_setting import read_setting
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction

@@ -12,11 +12,11 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.core import request_data
 from holdfast.core.audit.entries import start_of
 from holdfast.core.audit.reads import BatchAudit, encode_read
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Router
-from holdfast.core.pipeline import request_data
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.batch_reads import BatchedRead, BatchHandler

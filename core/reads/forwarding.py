@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.deadline import Deadline
 from holdfast.core.pipeline.call import Call, CallKind
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.dispatch import Dispatcher
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.request import Consistency, Request, Response

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from holdfast.common.json_codec import is_expensive_value
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.audit.reads import BatchAudit
+from holdfast.core.deadline import Deadline
+from holdfast.core.fairness.budget import READS, SMALL_BYTES, current_account
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Target
 from holdfast.core.pipeline.contexts import run_handler
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import add_lenient_fields
 from holdfast.core.plugin import StoredJson
@@ -20,7 +21,6 @@ from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.batch_queue import BatchQueue
 from holdfast.core.reads.forwarding import ReadForwarder, may_forward
 from holdfast.core.request import Consistency, Request, Response
-from holdfast.core.shares.budget import READS, SMALL_BYTES, current_account
 from holdfast.proto.errors import (
     AuditFailed,
     Fatal,

@@ -18,7 +18,7 @@ from holdfast.core.plugin import Engine
 from holdfast.core.plugin.internal.creations import Creation, CreationKind, Creations
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import scan
-from holdfast.core.policy.names import WRAPPING_POLICY
+from holdfast.core.policy_names import WRAPPING_POLICY
 from holdfast.core.removal.scanning import Scanner
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import global_store, store

@@ -15,7 +15,6 @@ from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.mount_index import MountIndex
-from holdfast.core.background.throttle import throttle
 from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.leases import expiration
@@ -31,6 +30,7 @@ from holdfast.core.removal import records as removals
 from holdfast.core.removal.holdings import Holdings, HoldingsScan, MountCreation, Person, Token, creation_hooks
 from holdfast.core.removal.people import find_entity_ids
 from holdfast.core.removal.records import REMOVALS, Phase, Progress, Removal
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import global_store, store
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.proto.errors import Conflict, Inconsistent

@@ -22,7 +22,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.strict_requests.spellings import Doubt, find_doubt, may_be_doubtful
 from holdfast.core.strict_requests.state import is_strict
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, Unimplemented
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction

@@ -22,9 +22,9 @@ from datetime import datetime
 import msgspec
 
 from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
+from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
-from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import AuthenticatedToken, effective_expiration
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unavailable

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.forms import Metadata, Policies
 from holdfast.core.plugin.internal.creations import Creators, creators_of
-from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
+from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import global_store, roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry

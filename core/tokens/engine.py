@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.identity import identity_prefix, refresh_groups
 from holdfast.core.logins.token_issue import bounds, initial_ttl
 from holdfast.core.mounts.built_in import with_token_tuning
@@ -36,8 +37,7 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, hooks_by_type
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
-from holdfast.core.policy.names import DEFAULT_POLICY
-from holdfast.core.shares.queue import Tenant
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import global_store, store, token_scope
 from holdfast.core.tokens.access_keys import ALL_REGIONS, create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from holdfast.core.plugin import HandlerContext, TokenType
 from holdfast.core.plugin.fields import BLANK
 from holdfast.core.plugin.helpers.token_params import type_of
-from holdfast.core.policy.names import DEFAULT_POLICY
+from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
 from holdfast.core.tokens.roles import TokenRole
 from holdfast.proto.errors import HoldfastError, InvalidArgument, PermissionDenied

@@ -13,10 +13,10 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
+from holdfast.core import response_codec
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import (
     Base64,
     Boolean,

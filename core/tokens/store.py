@@ -46,7 +46,7 @@ from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailab
 from holdfast.storage.bad_records import MissingRecord, UndecodableRecord
 
 if TYPE_CHECKING:
-    from holdfast.core.policy.templates import EntityPolicies
+    from holdfast.core.identity_templates import EntityPolicies
 
 TOKEN_PREFIX = "hfs."  # noqa: S105  (what every token begins with, not a token)
 

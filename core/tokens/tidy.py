@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from datetime import datetime
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.plugin import StorageView
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.store import AuthenticatedToken, Cleanup
 from holdfast.storage import compatibility

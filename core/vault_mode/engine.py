@@ -21,7 +21,7 @@ from holdfast.core.plugin import (
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.vault_mode.changes import CHANGES, UNSET_VISIBILITY
 from holdfast.core.vault_mode.preview import policy_impacts
-from holdfast.core.vault_mode.state import Setting, read_setting, store_vault_mode
+from holdfast.core.vault_mode_setting import Setting, read_setting, store_vault_mode
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from holdfast.core.access.evaluator import Routes, Services
+from holdfast.core.identity_templates import UNKNOWN, Directive
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.namespaces.table import stored_namespaces
@@ -20,10 +21,9 @@ from holdfast.core.plugin import Operation, PathSpec
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Reason
 from holdfast.core.policy.effects import NOT_GRANTING, restricts_other_spelling
-from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import policy_text
-from holdfast.core.policy.templates import UNKNOWN, Directive
+from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
 from holdfast.storage.transaction import Transaction
 
 _ANY_NAME = "x"

@@ -6,9 +6,9 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
+from holdfast.core.fairness.budget import current_account
+from holdfast.core.fairness.queue import NODE, Tenant
 from holdfast.core.request import Operation, Request
-from holdfast.core.shares.budget import current_account
-from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.core.watch.inputs import Inputs
 from holdfast.core.watch.messages import Heartbeat, Message, Resynchronize
 from holdfast.core.watch.requests import WatchRequests

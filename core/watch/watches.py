@@ -43,10 +43,10 @@ from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.queue import FairQueue
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.request import Consistency, Request
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.queue import FairQueue
 from holdfast.core.watch.index import WatchIndex, WatchTarget
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.publisher import Publisher

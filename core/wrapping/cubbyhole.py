@@ -11,7 +11,7 @@ import msgspec
 from holdfast.common import json_codec, json_worker
 from holdfast.core.plugin import Handler, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.effects import Effect, Via, with_effects
-from holdfast.core.policy.names import WRAPPING_POLICY
+from holdfast.core.policy_names import WRAPPING_POLICY
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.cubbyhole import CubbyholeEngine, cubbyhole_of
 from holdfast.core.wrapping import store

@@ -19,13 +19,12 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core import tokens
+from holdfast.core import response_codec, tokens
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
-from holdfast.core.policy.names import WRAPPING_POLICY
+from holdfast.core.policy_names import WRAPPING_POLICY
 from holdfast.core.request import Response
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry, by_token, tokens_prefix
 from holdfast.core.tokens.store import revoke

@@ -14,7 +14,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.common.database_drivers import DRIVERS, BuiltInDriver
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.outbound.caller import current_caller, in_lane
 from holdfast.core.outbound.resources import resources
 from holdfast.core.plugin.forms import matches
@@ -23,6 +22,7 @@ from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.internal.needs import Library
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.binary.driver import PluginUsers
 from holdfast.engines.database.driver import Driver, Revocation, Target

@@ -1,7 +1,7 @@
 """Makes names case-insensitive, as in Azure, although storage and policies distinguish letter case.
 
 A request first uses the name as given, so an exact match wins and costs nothing extra. If that fails, core finds the
-stored name (`core/mounts/stored_names.py`), and the request is repeated and authorized with that name. A request that
+stored name (`core/pipeline/stored_names.py`), and the request is repeated and authorized with that name. A request that
 may create an object finds the stored name first, because it would not fail. Its write checks again, and if another
 spelling was created in between, both steps are repeated.
 """
@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from holdfast.core.mounts.stored_names import NAME_TAKEN, OTHER_SPELLING, REQUESTS_MAX, STORED_NAME_PATH
+from holdfast.core.pipeline.stored_names import NAME_TAKEN, OTHER_SPELLING, REQUESTS_MAX, STORED_NAME_PATH
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.vault import AzureResponse, Vault
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unauthenticated

@@ -1,4 +1,4 @@
-"""Counts the request and the response of a call in the node's byte budget (core/shares/DESIGN.md)."""
+"""Counts the request and the response of a call in the node's byte budget (core/fairness/DESIGN.md)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from holdfast.core.shares.budget import READS, SMALL_BYTES, Account, ByteBudget, Pool
+from holdfast.core.fairness.budget import READS, SMALL_BYTES, Account, ByteBudget, Pool
 from holdfast.gateways.asgi import Event, Receive, Scope, Send
 from holdfast.gateways.common.limits import CLIENT_BYTES_MAX, INCOMING_BYTES_MAX, TIMEOUT_S_MAX, UNTAKEN_BYTES_MAX
 from holdfast.gateways.common.shedding import describe_caller

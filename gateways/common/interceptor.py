@@ -19,10 +19,10 @@ import structlog
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.tally import Tally
 from holdfast.core.reads.read_path import Decline, Outcome
 from holdfast.core.request import Request, Response
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.tally import Tally
 from holdfast.gateways.common.accounts import new_budget
 from holdfast.gateways.common.call import LISTENER_TIMEOUT_S, Call
 from holdfast.gateways.common.limits import (

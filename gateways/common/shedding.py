@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from holdfast.core.shares.limit import Limit
-from holdfast.core.shares.queue import NODE, FairQueue, Tenant
+from holdfast.core.fairness.limit import Limit
+from holdfast.core.fairness.queue import NODE, FairQueue, Tenant
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.common.call import address_of
 from holdfast.gateways.common.limits import HEALTH_WATCHES_MAX, TOKEN_BYTES_MAX

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from holdfast.core.shares.tally import BUCKETS, CELL_BYTES, NamedTallies, Tally
+from holdfast.core.fairness.tally import BUCKETS, CELL_BYTES, NamedTallies, Tally
 
 
 class Usage(NamedTuple):

@@ -7,7 +7,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.core.shares.limit import Limit
+from holdfast.core.fairness.limit import Limit
 from holdfast.gateways.common.limits import CONNECTIONS_MAX, RESERVED_FILES
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
-from holdfast.core.mounts.kv_paths import NOT_KV_PREFIXES
 from holdfast.core.mounts.resolved_route import Routes
 from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS
+from holdfast.core.policy.kv_paths import NOT_KV_PREFIXES
 from holdfast.core.reads.cache_check import CACHE_ADMISSION, CACHE_CHECK
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Scope

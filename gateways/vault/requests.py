@@ -15,9 +15,9 @@ import msgspec
 from holdfast.common.json_codec import parse_object, request_bytes_max
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
-from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.request import Operation
+from holdfast.core.sys.aliases import translate_kv_alias
 from holdfast.gateways.common.call import (
     VAULT_MODE,
     Call,

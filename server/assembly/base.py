@@ -12,9 +12,9 @@ from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.outbound.resources import resources
 from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.proto.errors import Fatal
 from holdfast.server.assembly.client_app import build_interceptor

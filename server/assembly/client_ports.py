@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from holdfast.core.shares.limit import LimitRegistry
+from holdfast.core.fairness.limit import LimitRegistry
 from holdfast.gateways.asgi import App
 from holdfast.gateways.batched_reads import BatchedReads
 from holdfast.gateways.http.connection_limit import ConnectionLimit

@@ -13,9 +13,9 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.core import Core
 from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.server.assembly.later import Later
 from holdfast.server.audit.auditing import Auditing
 from holdfast.server.certificates.peer import PeerCertificate

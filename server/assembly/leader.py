@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from functools import partial
 
 import holdfast
-from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.recovery.restore.records import Declarations
+from holdfast.core.scheduling.suspension import SuspensionDetector
 from holdfast.core.strict_requests.state import store_strict_requests
-from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.server.assembly.audit import AuditParts
 from holdfast.server.assembly.base import BaseParts
 from holdfast.server.assembly.consensus import ConsensusParts

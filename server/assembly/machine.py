@@ -16,9 +16,9 @@ from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.core import Core
 from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.server import plugins
 from holdfast.server.assembly.audit import AuditParts
 from holdfast.server.assembly.base import BaseParts

@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 import holdfast
+from holdfast.core.fairness.limit import LimitState
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.core.recovery.restore.records import Declarations
-from holdfast.core.shares.limit import LimitState
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.server.assembly.audit import AuditParts
 from holdfast.server.assembly.base import BaseParts

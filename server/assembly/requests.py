@@ -9,12 +9,12 @@ from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.core.assembly import Guards, Plugins
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.core import Core
-from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.notifications.engine import NotificationsEngine
 from holdfast.core.notifications.notifier import Notifier
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Request, Response
+from holdfast.core.sys.catalog import catalog_mounts
 from holdfast.core.watch import Watches
 from holdfast.core.watch.event_source import EventSource
 from holdfast.core.watch.publisher import Publisher

@@ -21,10 +21,10 @@ from holdfast.core.background.periodic import PeriodicWork, RunSubrequest
 from holdfast.core.background.usage import UsageSurvey
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import BinaryEngine
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.leases.other_clusters import may_have_leases
 from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.core.removal.job import RemovalJob
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication

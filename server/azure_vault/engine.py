@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, replace
 
 from holdfast.common.azure_vault import PATH
-from holdfast.core.mounts.diagnostics import DiagnosesAcrossMounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.sys.diagnostics import DiagnosesAcrossMounts
 from holdfast.gateways.azure.config import AzureConfig
 from holdfast.server.azure_vault.coverage import find_gaps
 from holdfast.server.azure_vault.networks import VaultNetworks

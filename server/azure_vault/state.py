@@ -12,8 +12,8 @@ from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.plugin import FeatureLevel, StorageView, records
 from holdfast.core.plugin.helpers import soft_delete
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.names import policy_prefix
 from holdfast.core.policy.store import policy_text
+from holdfast.core.policy_names import policy_prefix
 from holdfast.engines.kv.records import read_settings
 from holdfast.engines.kv.recovery import RECOVERABLE_S
 from holdfast.engines.pki.managed import store as certificate_store

@@ -21,9 +21,9 @@ from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.common.files import replace_file
 from holdfast.common.path_threads import call_for_path
-from holdfast.core.binary.host import catalog
-from holdfast.core.binary.host.catalog import Entry
-from holdfast.core.binary.host.process import Settings
+from holdfast.core.plugin_host import catalog
+from holdfast.core.plugin_host.catalog import Entry
+from holdfast.core.plugin_host.process import Settings
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.storage.barrier import Barrier

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from holdfast.core.binary.host.process import find_problem
+from holdfast.core.plugin_host.process import find_problem
 from holdfast.server.config import ConfigError
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned

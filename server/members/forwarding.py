@@ -15,7 +15,7 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, is_expensive_value, loads
-from holdfast.core.pipeline import response_codec
+from holdfast.core import response_codec
 from holdfast.core.request import AuditedHeader, Consistency, Operation, Request, RequestId, Response
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
 from holdfast.server.members import released_actions

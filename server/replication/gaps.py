@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.background.garbage_collection import scopes_after
-from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH
 from holdfast.core.plugin.names import paced
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 

@@ -11,7 +11,7 @@ import structlog
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.background.throttle import REST_S
+from holdfast.core.scheduling.throttle import REST_S
 from holdfast.proto.errors import Corruption, Sealed, Uninitialized
 from holdfast.server.replication.filter_rules import load_layout
 from holdfast.storage.barrier import Barrier

@@ -12,10 +12,10 @@ import msgspec
 
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.common.path_threads import run_for_path
-from holdfast.core.binary.host.catalog import Entry
-from holdfast.core.binary.host.process import Settings, find_problem
 from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin.internal.needs import HsmKey, Library, ManagedHsmKey, Need, PluginFile, PythonPlugin
+from holdfast.core.plugin_host.catalog import Entry
+from holdfast.core.plugin_host.process import Settings, find_problem
 from holdfast.proto.errors import HoldfastError
 
 

@@ -52,7 +52,7 @@ class MemberRequirements:
         calls.serve(_CALL, self._reply)
 
     async def diagnose(self, txn: Transaction, selects: Callable[[Scope, str], bool]) -> list[tuple[str, Finding]]:
-        """Implement `core.mounts.diagnostics.CheckMembers`."""
+        """Implement `core.sys.diagnostics.CheckMembers`."""
         unmet, unchecked = await self._check(await self._stored.read(txn, selects))
         findings = [(requirement.type, finding) for requirement, finding in unmet]
         return list(dict.fromkeys([*(("member", finding) for finding in unchecked), *findings]))

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from holdfast.core.binary.host import catalog
 from holdfast.core.managed_keys.grants import PATH as MANAGED_KEYS
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
@@ -20,6 +19,7 @@ from holdfast.core.plugin.internal.needs import ManagedHsmKey, Need, PluginFile,
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.plugin_host import catalog
 from holdfast.proto.errors import NotFound
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.server.rollback.area import Area, for_each
-from holdfast.server.rollback.objects import Data
+from holdfast.server.rollback.copiers.objects import Data
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.snapshot import parse_time
 

@@ -14,9 +14,9 @@ from holdfast.core.identity.records import GroupType
 from holdfast.core.leases.after_rollback import name_credential
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.tokens.entries import TokenEntry
-from holdfast.server.rollback import tokens
 from holdfast.server.rollback.area import Area
-from holdfast.server.rollback.periods import find_period
+from holdfast.server.rollback.copiers import tokens
+from holdfast.server.rollback.copiers.periods import find_period
 from holdfast.server.rollback.report import Severity
 
 

@@ -13,18 +13,19 @@ from holdfast.core.imports.manifest import stored_manifest
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.server.rollback import credentials, kinds, mounts, network, raw_storage, secret_ids, signing_keys
+from holdfast.server.rollback import raw_storage
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.backup import Backup
 from holdfast.server.rollback.baseline import Baseline
-from holdfast.server.rollback.identity import carry_identity
+from holdfast.server.rollback.copiers import credentials, kinds, mounts, network, secret_ids, signing_keys
+from holdfast.server.rollback.copiers.identity import carry_identity
+from holdfast.server.rollback.copiers.pki import carry_pki
+from holdfast.server.rollback.copiers.plugin_records import PluginRecords
+from holdfast.server.rollback.copiers.transit import carry_transit
 from holdfast.server.rollback.lifetimes import Lifetimes, format_time
-from holdfast.server.rollback.pki import carry_pki
-from holdfast.server.rollback.plugin_records import PluginRecords
 from holdfast.server.rollback.report import Report, Severity
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.target import check_snapshot
-from holdfast.server.rollback.transit import carry_transit
 from holdfast.server.rollback.vault import Vault
 
 _LOSSES = (Severity.NOT_CARRIED, Severity.WITHHELD)

@@ -18,8 +18,9 @@ from holdfast.common.migration.versions import ENTERPRISE_FOLDERS, VAULT, Versio
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server.rollback import raw_storage, tokens
+from holdfast.server.rollback import raw_storage
 from holdfast.server.rollback.area import Area, Run, for_each
+from holdfast.server.rollback.copiers import tokens
 from holdfast.server.rollback.offline import source_version
 from holdfast.server.rollback.report import Report, Severity
 from holdfast.server.rollback.snapshot import parse_time

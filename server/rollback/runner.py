@@ -9,26 +9,26 @@ from functools import partial
 
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
-from holdfast.core.vault_mode.state import read_setting
-from holdfast.server.rollback import credentials, exposure, kinds, mounts, network, objects
+from holdfast.core.vault_mode_setting import read_setting
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.backup import Backup
-from holdfast.server.rollback.identity import carry_enforcements, carry_identity
-from holdfast.server.rollback.kv import carry_kv
-from holdfast.server.rollback.namespaces import carry_namespaces, lock_namespaces
-from holdfast.server.rollback.ocsp_responses import compare_ocsp
-from holdfast.server.rollback.pki import carry_pki
-from holdfast.server.rollback.policies import carry_policies
-from holdfast.server.rollback.published_crls import publish_revocations
-from holdfast.server.rollback.quotas import delete_moved_quotas
+from holdfast.server.rollback.copiers import credentials, exposure, kinds, mounts, network, objects
+from holdfast.server.rollback.copiers.identity import carry_enforcements, carry_identity
+from holdfast.server.rollback.copiers.kv import carry_kv
+from holdfast.server.rollback.copiers.namespaces import carry_namespaces, lock_namespaces
+from holdfast.server.rollback.copiers.ocsp_responses import compare_ocsp
+from holdfast.server.rollback.copiers.pki import carry_pki
+from holdfast.server.rollback.copiers.policies import carry_policies
+from holdfast.server.rollback.copiers.published_crls import publish_revocations
+from holdfast.server.rollback.copiers.quotas import delete_moved_quotas
+from holdfast.server.rollback.copiers.signing_keys import carry_signing_keys, compare_key_sets
+from holdfast.server.rollback.copiers.static_roles import carry_static_roles
+from holdfast.server.rollback.copiers.tokens import carry_leases, carry_tokens
+from holdfast.server.rollback.copiers.transit import carry_transit
+from holdfast.server.rollback.copiers.tuning import carry_token_key
 from holdfast.server.rollback.report import Report, Severity
-from holdfast.server.rollback.signing_keys import carry_signing_keys, compare_key_sets
 from holdfast.server.rollback.snapshot import Snapshot
-from holdfast.server.rollback.static_roles import carry_static_roles
 from holdfast.server.rollback.target import Target, mark
-from holdfast.server.rollback.tokens import carry_leases, carry_tokens
-from holdfast.server.rollback.transit import carry_transit
-from holdfast.server.rollback.tuning import carry_token_key
 from holdfast.server.rollback.vault import Vault
 
 Carry = Callable[[Area], Awaitable[None]]

@@ -20,7 +20,6 @@ from holdfast.cluster.seal.records import decode_config
 from holdfast.core.mounts.moved_keys import follow_moves
 from holdfast.core.mounts.router import Route, Router, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import Kind, Mount, MountTable, find_mount_table
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, PathSpec, StorageView
@@ -31,6 +30,7 @@ from holdfast.core.policy.passwords import password_mounts
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.request import Request
+from holdfast.core.sys.system import system_mounts
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound

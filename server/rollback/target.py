@@ -12,10 +12,10 @@ from holdfast.core.imports.manifest import Manifest, stored_manifest
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import ROOT
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server.rollback import policies, tokens
 from holdfast.server.rollback.area import for_each
 from holdfast.server.rollback.baseline import Baseline
-from holdfast.server.rollback.mounts import BUILT_IN_TYPES
+from holdfast.server.rollback.copiers import policies, tokens
+from holdfast.server.rollback.copiers.mounts import BUILT_IN_TYPES
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.vault import Rejected, Vault
 

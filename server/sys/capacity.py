@@ -6,10 +6,10 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+from holdfast.core.fairness.limit import LimitState
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.shares.limit import LimitState
 
 CONSUMERS_MAX = 10
 """How many consumers of each limit are reported."""

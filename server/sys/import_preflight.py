@@ -17,11 +17,8 @@ from holdfast.common import insecure, json_codec
 from holdfast.common.tasks import shield
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import Device, new_device
-from holdfast.core.binary.host import catalog
-from holdfast.core.binary.host.connection import START_S
-from holdfast.core.binary.host.handshake import check_handshake
-from holdfast.core.binary.host.process import Settings
 from holdfast.core.drill import check_not_drill
+from holdfast.core.fairness.queue import NODE
 from holdfast.core.imports.engine import find_content
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.router import SystemMount
@@ -35,7 +32,10 @@ from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
-from holdfast.core.shares.queue import NODE
+from holdfast.core.plugin_host import catalog
+from holdfast.core.plugin_host.connection import START_S
+from holdfast.core.plugin_host.handshake import check_handshake
+from holdfast.core.plugin_host.process import Settings
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import (
     FailedPrecondition,

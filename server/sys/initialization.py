@@ -16,7 +16,7 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.plugin import IfEmpty, Integer, Response, Text, Texts
 from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.sys.key_answers import encode_shares, encode_token
 from holdfast.storage.batch import Put

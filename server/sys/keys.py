@@ -42,7 +42,7 @@ from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.tokens import TOKEN_CHARS
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument
 from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 from holdfast.server.sys import sys_mount

@@ -5,7 +5,7 @@ from __future__ import annotations
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.timing import Limits
-from holdfast.core.shares.limit import Limit
+from holdfast.core.fairness.limit import Limit
 
 
 def observe_raft_queues(raft: RaftNode, limits: Limits) -> tuple[Limit, Limit]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from holdfast.core.shares.limit import LimitRegistry
+from holdfast.core.fairness.limit import LimitRegistry
 
 CAPACITY = "holdfast_limit_capacity"
 IN_USE = "holdfast_limit_in_use"

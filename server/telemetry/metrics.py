@@ -22,8 +22,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
+from holdfast.core.fairness.limit import LimitRegistry
 from holdfast.core.outbound.resources import Resources
-from holdfast.core.shares.limit import LimitRegistry
 from holdfast.server.telemetry.doubtful_requests import DoubtfulRequestCollector
 from holdfast.server.telemetry.limits import LimitCollector
 from holdfast.server.telemetry.outbound import OutboundCollector

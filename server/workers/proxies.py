@@ -13,7 +13,7 @@ from holdfast.common import json_worker
 from holdfast.common.clock import elapsed_s
 from holdfast.common.json_codec import is_expensive_value
 from holdfast.common.tasks import BackgroundTasks
-from holdfast.core.pipeline import response_codec
+from holdfast.core import response_codec
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Exhausted, Limit
 from holdfast.core.request import Request, Response

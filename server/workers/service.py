@@ -15,10 +15,11 @@ import msgspec
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.common import json_worker
 from holdfast.common.clock import elapsed_s
+from holdfast.core import response_codec
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.core import Core
-from holdfast.core.pipeline import idempotency, response_codec
-from holdfast.core.pipeline.deadline import EXPIRED
+from holdfast.core.deadline import EXPIRED
+from holdfast.core.pipeline import idempotency
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Exhausted, Limit

@@ -17,10 +17,10 @@ import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.memory_file import create_memory_file
 from holdfast.common.tasks import BackgroundTasks
+from holdfast.core.fairness.limit import LimitState
 from holdfast.core.outbound.destinations import Status
 from holdfast.core.outbound.fallback_log import Observation
 from holdfast.core.request import Request, Response
-from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
 from holdfast.server.assembly.client_ports import ClientPorts

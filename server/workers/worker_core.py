@@ -15,7 +15,6 @@ from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import TABLE_PATH
-from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.client_count.collector import ClientCollector
 from holdfast.core.core import Core
 from holdfast.core.network.guard import NetworkGuard
@@ -24,6 +23,7 @@ from holdfast.core.plugin import Engine
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.reads.read_path import Decline
 from holdfast.core.request import Consistency, Request, Response
+from holdfast.core.scheduling.suspension import SuspensionDetector
 from holdfast.core.tokens.access_keys import Signer
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, Sealed
 from holdfast.server.audit.settings import DeviceSettings

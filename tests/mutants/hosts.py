@@ -64,7 +64,7 @@ MUTANTS = (
         "standstill_goes_unnoticed",
         "a node that was stopped for long takes writes from its sockets that were done and overwritten meanwhile",
         Edit(
-            "core/background/suspension.py",
+            "core/scheduling/suspension.py",
             "SuspensionDetector.poll",
             "now_s - self._seen_s > STOOD_S_MIN",
             "now_s - self._seen_s < 0",

@@ -57,7 +57,7 @@ MUTANTS = (
         "bad_record_is_shown_to_another_namespace",
         "a tenant learns the names of another tenant's secrets",
         Edit(
-            "core/mounts/diagnostics.py",
+            "core/sys/diagnostics.py",
             "_describe",
             "ctx.scope.contains(scope) and _selected(ctx, scope, mount)",
             "True and _selected(ctx, scope, mount)",

@@ -83,13 +83,13 @@ MUTANTS = (
     Mutant(
         "permissions_old_path_of_a_mount_is_served",
         "policies on a mount's old path give what was moved away from them",
-        Edit("core/mounts/engine.py", "_move", "mounts.pop(source, None)", "mounts.get(source)"),
+        Edit("core/sys/mounts.py", "_move", "mounts.pop(source, None)", "mounts.get(source)"),
         _MODEL,
     ),
     Mutant(
         "permissions_records_of_a_disabled_mount_stay",
         "what was destroyed with its mount is still on the disks",
-        Edit("core/mounts/engine.py", "_drop", "(*table.dropping, mount.records(scope))", "table.dropping"),
+        Edit("core/sys/mounts.py", "_drop", "(*table.dropping, mount.records(scope))", "table.dropping"),
         _MODEL,
     ),
     Mutant(

@@ -14,13 +14,13 @@ MUTANTS = (
     Mutant(
         "rollback_drops_added_restrictions",
         "a role allows in Vault what Holdfast had forbidden",
-        Edit("server/rollback/parameters.py", "is_affected", "return name in changed", "return False"),
+        Edit("server/rollback/copiers/parameters.py", "is_affected", "return name in changed", "return False"),
         _test("test_rollback_aged", "only_restrictions_that_were_added_fail_closed"),
     ),
     Mutant(
         "rollback_resets_unchanged_fields",
         "a restriction that was added in Vault is lost",
-        Edit("server/rollback/objects.py", "_Merge._merge", "not is_absent", "False"),
+        Edit("server/rollback/copiers/objects.py", "_Merge._merge", "not is_absent", "False"),
         _test("test_rollback_aged", "changed_fields_are_merged_into_vaults_object"),
     ),
     Mutant(
@@ -38,19 +38,19 @@ MUTANTS = (
     Mutant(
         "rollback_restores_spent_token_uses",
         "a token regains the uses that it spent in Holdfast",
-        Edit("server/rollback/tokens.py", "_carry_token", 'current["num_uses"] > ours.num_uses', "False"),
+        Edit("server/rollback/copiers/tokens.py", "_carry_token", 'current["num_uses"] > ours.num_uses', "False"),
         _test("test_rollback", "spent_uses_and_deleted_mfa_secrets_are_not_restored"),
     ),
     Mutant(
         "rollback_restores_spent_secret_ids",
         "a used or destroyed secret ID logs in again",
-        Edit("server/rollback/secret_ids.py", "_apply_uses", "ours is not None and not ours.uses_left", "True"),
+        Edit("server/rollback/copiers/secret_ids.py", "_apply_uses", "ours is not None and not ours.uses_left", "True"),
         _test("test_rollback", "spent_uses_and_deleted_mfa_secrets_are_not_restored"),
     ),
     Mutant(
         "rollback_drops_network_rules",
         "Vault serves restricted paths to every network",
-        Edit("server/rollback/network.py", "deny_network_rules", "rule.allowed is None", "True"),
+        Edit("server/rollback/copiers/network.py", "deny_network_rules", "rule.allowed is None", "True"),
         _test("test_rollback", "restrictions_that_vault_lacks_disable_their_objects"),
     ),
     Mutant(
@@ -69,7 +69,7 @@ MUTANTS = (
         "rollback_rewrites_untouched_policies",
         "requests that Vault allowed before the cutover are denied",
         Edit(
-            "server/rollback/policies.py",
+            "server/rollback/copiers/policies.py",
             "_find_new_bypasses",
             "closed & new, remaining & new",
             "closed, remaining & new",
@@ -102,26 +102,28 @@ MUTANTS = (
     Mutant(
         "rollback_trusts_written_secret_ids",
         "a secret ID logs in without its restrictions",
-        Edit("server/rollback/secret_ids.py", "_Records.verify", "self._area.run.report.dry_run", "True"),
+        Edit("server/rollback/copiers/secret_ids.py", "_Records.verify", "self._area.run.report.dry_run", "True"),
         _test("test_rollback_records", "secret_ids_log_in_within_their_restrictions"),
     ),
     Mutant(
         "rollback_recreates_destroyed_secret_ids",
         "a secret ID that Vault destroyed logs in again",
-        Edit("server/rollback/secret_ids.py", "carry_secret_ids", "accessor not in imported", "True"),
+        Edit("server/rollback/copiers/secret_ids.py", "carry_secret_ids", "accessor not in imported", "True"),
         _test("test_rollback_records", "secret_ids_log_in_within_their_restrictions"),
     ),
     Mutant(
         "rollback_ignores_withdrawn_signing_keys",
         "verifiers accept tokens of a withdrawn key",
-        Edit("server/rollback/signing_keys.py", "compare_key_sets", "sorted(published.keys() & withdrawn)", "[]"),
+        Edit(
+            "server/rollback/copiers/signing_keys.py", "compare_key_sets", "sorted(published.keys() & withdrawn)", "[]"
+        ),
         _test("test_rollback_records", "a_published_withdrawn_key_leaves_the_rollback_incomplete"),
     ),
     Mutant(
         "rollback_overwrites_plugin_records_unasked",
         "what the plugin wrote in Vault is lost",
         Edit(
-            "server/rollback/plugin_records.py",
+            "server/rollback/copiers/plugin_records.py",
             "PluginRecords._carry_record",
             "not self._is_imported(key, theirs)",
             "False",
@@ -132,7 +134,7 @@ MUTANTS = (
         "rollback_ignores_ocsp_responses",
         "Vault vouches for a revoked certificate",
         Edit(
-            "server/rollback/ocsp_responses.py",
+            "server/rollback/copiers/ocsp_responses.py",
             "compare_ocsp",
             "status is not (_REVOKED if certificate.revoked else _GOOD)",
             "False",
@@ -160,13 +162,13 @@ MUTANTS = (
     Mutant(
         "rollback_drops_quota_of_replaced_mount",
         "a mount loses its rate limit",
-        Edit("server/rollback/objects.py", "_Merge.apply", "self._changed.add(kind.mount_parameter)", "pass"),
+        Edit("server/rollback/copiers/objects.py", "_Merge.apply", "self._changed.add(kind.mount_parameter)", "pass"),
         _test("test_rollback_side_effects", "quota_of_a_replaced_mount_still_applies"),
     ),
     Mutant(
         "rollback_restarts_periods",
         "a periodic token outlives what Holdfast granted",
-        Edit("server/rollback/tokens.py", "_renew_token", 'period_s > current["ttl"]', "False"),
+        Edit("server/rollback/copiers/tokens.py", "_renew_token", 'period_s > current["ttl"]', "False"),
         _test("test_rollback_lifetimes", "periodic_token_is_not_renewed_through_the_api"),
     ),
     Mutant(

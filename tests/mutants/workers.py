@@ -142,7 +142,7 @@ MUTANTS = (
     Mutant(
         "workers_have_their_own_in_flight_limit",
         "a node admits its limit of requests once for each worker",
-        Edit("core/shares/tally.py", "Tally.total", "sum(self._cells)", "self._cells[self._own]"),
+        Edit("core/fairness/tally.py", "Tally.total", "sum(self._cells)", "self._cells[self._own]"),
         _unit("the_limit_on_requests_in_flight_counts_all_processes"),
     ),
     Mutant(

@@ -8,7 +8,6 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.binary.host import catalog
 from holdfast.core.identity import fields
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory, new_id
@@ -28,6 +27,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, ENTITY_ID, GROUP_ID, MFA_METHOD, Reference
+from holdfast.core.plugin_host import catalog
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 

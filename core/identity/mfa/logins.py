@@ -23,6 +23,7 @@ from holdfast.core.identity.mfa.methods import enroll
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, Method
 from holdfast.core.identity.records import Entity
 from holdfast.core.identity.sites import site_of
+from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount, mount_table
@@ -40,7 +41,6 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.presentation import MFA_METHOD
-from holdfast.core.policy.templates import EntityPolicies
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction

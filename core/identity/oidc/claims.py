@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.common import json_codec
 from holdfast.common.durations import parse_seconds
-from holdfast.core.policy.templates import AliasFacts, Subject
+from holdfast.core.identity_templates import AliasFacts, Subject
 from holdfast.proto.errors import InvalidArgument
 
 TEMPLATE_BYTES_MAX = 16 * 1024

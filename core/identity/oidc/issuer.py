@@ -14,7 +14,7 @@ from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.internal.replicas import is_secondary
 from holdfast.core.plugin.names import all_names
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of

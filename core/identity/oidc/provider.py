@@ -23,6 +23,7 @@ from holdfast.core.identity.oidc import claims, signing
 from holdfast.core.identity.oidc.issuer import issuer_of
 from holdfast.core.identity.oidc.records import EVERY, ClaimScope, Client, Code, Provider, Store, decode
 from holdfast.core.identity.oidc.tokens import as_json
+from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Caller,
@@ -37,7 +38,6 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.names import scan
-from holdfast.core.policy.templates import Subject
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import entry_at, tokens_prefix

@@ -10,6 +10,7 @@ from holdfast.core.identity.context import directory
 from holdfast.core.identity.oidc import claims, signing
 from holdfast.core.identity.oidc.issuer import issuer_of
 from holdfast.core.identity.oidc.records import EVERY, Key, Role, Store
+from holdfast.core.identity_templates import Subject
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -22,7 +23,6 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.names import scan
-from holdfast.core.policy.templates import Subject
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _TOKEN: Mapping[str, Field] = {

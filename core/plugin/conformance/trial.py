@@ -14,8 +14,8 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_codec
+from holdfast.core.deadline import Deadline
 from holdfast.core.mounts.paths import Pattern, split
-from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.internal.aliases import field_aliases

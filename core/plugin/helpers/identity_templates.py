@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from holdfast.common import insecure
+from holdfast.core import identity_templates as templates
 from holdfast.core.plugin.internal.contract import Caller
-from holdfast.core.policy import templates
 from holdfast.proto.errors import InvalidArgument
 
 
 def filled(text: str, caller: Caller) -> str | None:
-    """Render a template for a caller, or return None if an attribute is missing or unsafe (see `policy/templates.py`).
+    """Render a template for a caller, or return None if an attribute is missing or unsafe.
 
-    Raises ValueError for an invalid template.
+    `core/identity_templates.py` has the rules. Raises ValueError for an invalid template.
     """
     template = templates.parse(text)
     return text if template is None else template.fill(caller.facts)

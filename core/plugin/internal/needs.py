@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.core.binary.host.catalog import Entry
+from holdfast.core.plugin_host.catalog import Entry
 
 
 class Library(msgspec.Struct, frozen=True, tag="library"):

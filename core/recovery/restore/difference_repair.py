@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from holdfast.core.pipeline.follow_up import Commit
+from holdfast.core.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.recovery.markers import RepeatedDeletion, note_disabled, note_merged, was_deleted

@@ -11,6 +11,7 @@ from functools import partial
 
 from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY
 from holdfast.core.background.garbage_collection import remove_below
+from holdfast.core.follow_up import Commit
 from holdfast.core.imports.state import check_activated
 from holdfast.core.leases import tombstones
 from holdfast.core.leases.engine_calls import LeaseHooks
@@ -19,7 +20,6 @@ from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
-from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import (
     Boolean,

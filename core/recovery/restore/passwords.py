@@ -11,18 +11,18 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from holdfast.core.fairness.queue import Tenant
+from holdfast.core.follow_up import Commit
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
-from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, Operation, records
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.requester import Requester, requester_of
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone, SideEffect, SideEffectContext
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.recovery.restore.records import PREFIX, ChangedPassword, Declarations, fingerprint
-from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Sealed, Unavailable
 from holdfast.storage.transaction import Transaction
 

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.identity.mfa.merging import MFA_KEYS, MFA_SETTINGS
 from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
 from holdfast.core.identity.unsent_changes import DEPARTURES, ENTITIES, ENTITIES_WITHOUT_DEPARTURES, GROUPS
@@ -42,7 +43,6 @@ from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.transit_keys import TransitKeys
 from holdfast.core.removal import records as removals
 from holdfast.core.request import Operation
-from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.storage.transaction import Transaction

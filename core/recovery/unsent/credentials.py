@@ -11,7 +11,6 @@ from datetime import datetime
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import entries as lease_entries
 from holdfast.core.leases import expiration, revocation_jobs
 from holdfast.core.leases import store as leases
@@ -21,6 +20,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.names import paced
 from holdfast.core.recovery.unsent.change import CHANGED_AT_PRIMARY, Plan, add_once, plan_records
 from holdfast.core.recovery.unsent.retained import Retained
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import revoked_prefixes, tidy
 from holdfast.core.tokens import store as tokens

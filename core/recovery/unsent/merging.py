@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import Any
 
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
@@ -30,7 +31,6 @@ from holdfast.core.recovery.unsent.change import Plan, add_once, plan_records
 from holdfast.core.recovery.unsent.objects import RecordGroup
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.root_credentials import RootCredentials
-from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 

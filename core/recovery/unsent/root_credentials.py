@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 from functools import cached_property
 from typing import Any
 
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
@@ -19,7 +20,6 @@ from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merg
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import Fatal, HoldfastError
 
 _LOGINS_S = 5.0

@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.cluster.replication.unsent import UnsentPart
-from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
 from holdfast.core.plugin.internal.merging import MergeContext, Step
@@ -22,6 +21,7 @@ from holdfast.core.recovery.unsent.catalog import Catalog
 from holdfast.core.recovery.unsent.change import Change, Plan
 from holdfast.core.recovery.unsent.retained import open_retained
 from holdfast.core.recovery.unsent.rows import describe, read_encrypted, read_sides
+from holdfast.core.scheduling.throttle import throttle
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 from holdfast.storage.batch import Batch
 from holdfast.storage.feature_level import FeatureLevel

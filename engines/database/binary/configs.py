@@ -8,8 +8,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.common.database_drivers import DRIVERS
-from holdfast.core.binary.host.catalog import canonical_version
 from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin_host.catalog import canonical_version
 from holdfast.engines.database.binary import details
 from holdfast.engines.database.binary.driver import PluginUsers
 from holdfast.engines.database.records import Binary, Config

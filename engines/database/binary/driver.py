@@ -17,11 +17,11 @@ import structlog
 
 from holdfast.common.insecure import Risk
 from holdfast.common.tasks import BackgroundTasks, shield
-from holdfast.core.binary.host import catalog
-from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.plugin import Field
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone
+from holdfast.core.plugin_host import catalog
+from holdfast.core.plugin_host.plugin_host import PluginHost
 from holdfast.engines.database.binary import details
 from holdfast.engines.database.binary.processes import KIND, Processes
 from holdfast.engines.database.credential_types import RSA_KEY, TYPES

@@ -18,10 +18,10 @@ import grpc
 import msgspec
 from google.protobuf.message import DecodeError
 
-from holdfast.core.binary.host.connection import Connection
-from holdfast.core.binary.host.plugin_host import PluginHost
-from holdfast.core.binary.host.rpc import RpcError
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
+from holdfast.core.plugin_host.connection import Connection
+from holdfast.core.plugin_host.plugin_host import PluginHost
+from holdfast.core.plugin_host.rpc import RpcError
 from holdfast.engines.database.binary import details
 from holdfast.engines.database.records import Config
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Unavailable

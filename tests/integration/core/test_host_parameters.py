@@ -43,7 +43,7 @@ REVIEWED = {
         database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
         sys/auth:plugin_version sys/mounts:plugin_version database:plugin_version
     """,
-    "checked against the node's plugin settings (core/binary/host/process.py)": """
+    "checked against the node's plugin settings (core/plugin_host/process.py)": """
         sys/plugins:args sys/plugins:command sys/plugins:sha256 sys/import:command sys/import:sha256
     """,
     "an HTTP URL": """

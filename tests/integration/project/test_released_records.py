@@ -56,7 +56,7 @@ GATED: dict[str, str] = {
     "core.notifications.records:Subscription.is_gone": "`Senders` pauses on 410 only at the level",
     "core.notifications.records:Subscription.skip_after": "`skip` requires the level",
     "core.notifications.records:Subscription.updated": "the engine sets it only at the level",
-    "core.pipeline.response_codec:_EncodedResponse.doubt": "never stored: it is set after the commit, for a worker",
+    "core.response_codec:_EncodedResponse.doubt": "never stored: it is set after the commit, for a worker",
     "core.recent_changes:TableWrite": "`note_write` returns them only at the level",
     "core.request:Login.claimed_name": "never stored: a login that awaits MFA is stored without it",
     "core.strict_requests.state:_Setting": "`sys/config/strict-requests` requires the level",

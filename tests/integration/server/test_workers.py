@@ -21,7 +21,7 @@ from support.processes.running import Running, configure, eventually, running_cl
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
-from holdfast.core.background.worker_pool import WORKER_NICE
+from holdfast.core.scheduling.worker_pool import WORKER_NICE
 from holdfast.server.certificates.pki import renew_node
 
 pytestmark = pytest.mark.slow

@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.models import naive_policy
 
+from holdfast.core.identity_templates import AliasFacts, GroupFacts, Subject, parse
 from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.patterns import Trie, priority
 from holdfast.core.policy.rules import read
-from holdfast.core.policy.templates import AliasFacts, GroupFacts, Subject, parse
 from holdfast.core.request import Operation
 
 SEGMENT = st.sampled_from(["a", "b", "ab", "abc", "+", "a+", ""])

@@ -20,7 +20,7 @@ from support.virtual.clusters import primary_and_secondary
 from support.virtual.clusters.served import ServedCluster
 from support.virtual.virtual_time import run_in_virtual_time
 
-from holdfast.core.background.worker_pool import WorkerPool
+from holdfast.core.scheduling.worker_pool import WorkerPool
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.proto.errors import HoldfastError
 

@@ -26,6 +26,7 @@ from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.binary.backends import Backends
 from holdfast.core.client_count.recorder import ClientRecorder
 from holdfast.core.core import Core
+from holdfast.core.fairness.limit import LimitRegistry
 from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.measurements import Measurements
 from holdfast.core.mounts.router import SystemMount
@@ -38,8 +39,7 @@ from holdfast.core.policy import Policy
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request, RequestId, Response
-from holdfast.core.shares.limit import LimitRegistry
-from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Sealed, Unavailable
 from holdfast.storage.barrier import Barrier

@@ -24,7 +24,6 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
-from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import MountedEngine
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount, MountTable, mount_table
@@ -32,6 +31,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Base64, Field, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.fields import Object, Text
+from holdfast.core.sys.catalog import catalog_mounts
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.ssh import SshEngine

@@ -2,8 +2,8 @@
 
 import sys
 
+from holdfast.core import identity_templates as templates
 from holdfast.core.mounts import vault_rights
-from holdfast.core.policy import templates
 from holdfast.core.tokens import engine
 from holdfast.server.main import main
 

@@ -17,10 +17,10 @@ from support.node.crashing_consensus import CrashingConsensus
 from support.node.engines import mounted_node, restart_node
 from support.node.leases import count_lease_records
 
+from holdfast.core.deadline import TIMEOUT_S_MAX
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.pipeline import side_effects
-from holdfast.core.pipeline.deadline import TIMEOUT_S_MAX
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S, Deadline
 from holdfast.proto.errors import HoldfastError, Unavailable

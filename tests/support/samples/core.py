@@ -6,8 +6,6 @@ from holdfast.auth.userpass import UserpassMethod
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.identity import IdentityEngine
 from holdfast.core.logins.engine import LockedUsersEngine
-from holdfast.core.mounts.catalog import CatalogEngine
-from holdfast.core.mounts.engine import MountsEngine
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.network.engine import NetworkEngine
@@ -17,6 +15,8 @@ from holdfast.core.plugin.conformance.trial import START, Randomness
 from holdfast.core.policy.engine import policy_mounts
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.engine import QuotasEngine
+from holdfast.core.sys.catalog import CatalogEngine
+from holdfast.core.sys.mounts import MountsEngine
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound

@@ -7,10 +7,10 @@ import msgspec
 import pytest
 from support.node.core_node import CoreNode
 
-from holdfast.core.mounts import diagnostics
 from holdfast.core.plugin import HandlerContext, Integer, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.records import save
+from holdfast.core.sys import diagnostics
 from holdfast.proto.errors import InvalidArgument, PermissionDenied, Unauthenticated
 
 

@@ -11,12 +11,12 @@ from support.node.feature_levels import set_level
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.identity import membership
-from holdfast.core.mounts import engine as mounts_engine
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import TABLE_BYTES_MAX, MountTable, new_mount
 from holdfast.core.namespaces import engine as namespaces_engine
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.sys import mounts as mounts_engine
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.proto.errors import FailedPrecondition, Sealed
 from holdfast.storage.feature_level import FeatureLevel

@@ -7,8 +7,8 @@ import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
 from support.node.core_node import CoreNode
 
-from holdfast.core.mounts.catalog import catalog_mounts
-from holdfast.core.mounts.introspection import DESCRIBED_MAX
+from holdfast.core.sys.catalog import catalog_mounts
+from holdfast.core.sys.introspection import DESCRIBED_MAX
 from holdfast.proto.errors import NamespaceLocked, NotFound, PermissionDenied, Unauthenticated
 from holdfast.server.plugins import load
 

@@ -10,7 +10,7 @@ import grpc
 import pytest
 from hyperframe import frame
 
-from holdfast.core.binary.host import framing, rpc
+from holdfast.core.plugin_host import framing, rpc
 
 SIZES = [0, 1, *range(16_378, 16_381), *range(65_529, 65_532), 3_000_000]
 MESSAGE = "é, 100%\n"

@@ -10,9 +10,9 @@ import pytest
 from support.node.core_node import CoreNode
 from support.node.front_end import serving_node
 
+from holdfast.core.fairness.budget import SMALL_BYTES, current_account
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.request import Operation, Request
-from holdfast.core.shares.budget import SMALL_BYTES, current_account
-from holdfast.core.shares.queue import Tenant
 from holdfast.core.watch import Changed, Resynchronize, Watch
 from holdfast.gateways.common.accounts import CallAccount, new_budget
 from holdfast.gateways.common.limits import UNTAKEN_BYTES_MAX

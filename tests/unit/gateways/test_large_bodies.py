@@ -16,9 +16,9 @@ from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
+from holdfast.core import request_data
 from holdfast.core.audit import AuditBroker
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
-from holdfast.core.pipeline import request_data
 from holdfast.core.plugin.helpers import batches
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request

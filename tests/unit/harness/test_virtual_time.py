@@ -5,7 +5,7 @@ import hashlib
 
 from support.virtual.virtual_time import virtual
 
-from holdfast.core.background.worker_pool import WorkerPool
+from holdfast.core.scheduling.worker_pool import WorkerPool
 
 
 @virtual

@@ -23,7 +23,7 @@ _MAY_CONNECT = {
     "common/network/": "the one way",
     "engines/pki/acme/validation.py": "must not use a remembered address",
     "server/diagnose/": "reports on the network as it is",
-    "server/recovery/data_folders.py": "only asks whether a node is still running",
+    "server/quorum_recovery/data_folders.py": "only asks whether a node is still running",
 }
 
 

@@ -39,11 +39,11 @@ from holdfast.common import file_copies, path_threads
 from holdfast.core.audit import broker, table
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
-from holdfast.core.binary.host.connection import Connection
-from holdfast.core.binary.host.handshake import check_handshake
-from holdfast.core.binary.host.process import open_file
 from holdfast.core.plugin.internal.audit_device import Chain
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.plugin_host.connection import Connection
+from holdfast.core.plugin_host.handshake import check_handshake
+from holdfast.core.plugin_host.process import open_file
 from holdfast.engines.database import postgresql_connections
 from holdfast.engines.database.driver import Target
 from holdfast.gateways.http import tls as listener_tls

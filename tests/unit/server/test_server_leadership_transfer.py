@@ -7,7 +7,7 @@ import pytest
 from support.virtual.founding import new_site
 from support.virtual.virtual_time import virtual
 
-from holdfast.core.binary.host.plugin_host import TRANSFER_DRAIN_S, PluginHost
+from holdfast.core.plugin_host.plugin_host import TRANSFER_DRAIN_S, PluginHost
 
 
 @pytest.mark.parametrize("cause", ["step-down", "shutdown"])

@@ -3,7 +3,7 @@
 import pytest
 from support.node.core_node import CoreNode
 
-from holdfast.core.mounts.catalog import catalog_mounts
+from holdfast.core.sys.catalog import catalog_mounts
 from holdfast.proto.errors import NotFound
 from holdfast.server.config import ConfigError
 from holdfast.server.plugins import ENGINES, PLUGINS_MAX, load, served

@@ -14,10 +14,10 @@ import structlog
 from support.pytest_plugins.prerequisites import require
 from support.sample_plugins import binary as plugins
 
-from holdfast.core.binary.host import catalog, connection, process
-from holdfast.core.binary.host import plugin_host as host
-from holdfast.core.binary.host.catalog import Entry
-from holdfast.core.binary.host.plugin_host import PluginHost, Settings
+from holdfast.core.plugin_host import catalog, connection, process
+from holdfast.core.plugin_host import plugin_host as host
+from holdfast.core.plugin_host.catalog import Entry
+from holdfast.core.plugin_host.plugin_host import PluginHost, Settings
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotLeader, Unavailable
 
 

@@ -22,14 +22,14 @@ from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.binary import backends
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import ROLLBACK_S, BinaryEngine
-from holdfast.core.binary.host import catalog, connection
-from holdfast.core.binary.host import plugin_host as host
-from holdfast.core.binary.host.plugin_host import PluginHost, Settings
 from holdfast.core.http_settings import SETTINGS_PATH
 from holdfast.core.imports.state import STATE_PATH
 from holdfast.core.leases import unmounting
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.mounts.plugin_help import DESCRIPTION_NAME
+from holdfast.core.plugin_host import catalog, connection
+from holdfast.core.plugin_host import plugin_host as host
+from holdfast.core.plugin_host.plugin_host import PluginHost, Settings
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,

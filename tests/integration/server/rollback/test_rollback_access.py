@@ -18,7 +18,7 @@ from support.servers.vault_server import vault_command
 from support.vault.rollbacks import SavedCluster, cut_over
 from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
-from holdfast.server.rollback import kinds
+from holdfast.server.rollback.copiers import kinds
 from holdfast.server.rollback.report import Report, Severity
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault", "initdb")]

@@ -11,7 +11,8 @@ from support.servers.vault_server import vault_command
 from support.vault.rollbacks import SavedCluster, cut_over
 from support.vault.vault_snapshots import Api, raft_vault
 
-from holdfast.server.rollback import pki, runner
+from holdfast.server.rollback import runner
+from holdfast.server.rollback.copiers import pki
 from holdfast.server.rollback.vault import Vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

@@ -25,7 +25,8 @@ from support.vault.vault_versions import ROLLBACK_TARGETS, vault_program
 
 from holdfast.common.migration.versions import Version
 from holdfast.proto.errors import FailedPrecondition, Unavailable
-from holdfast.server.rollback import raw_storage, runner, signing_keys
+from holdfast.server.rollback import raw_storage, runner
+from holdfast.server.rollback.copiers import signing_keys
 from holdfast.server.rollback.raw_storage import RawStorage
 from holdfast.server.rollback.report import Report
 from holdfast.server.rollback.vault import Vault

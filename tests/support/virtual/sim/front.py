@@ -15,9 +15,9 @@ from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Contact, Outcome, Outdated
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
-from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.pipeline import idempotency
 from holdfast.core.request import RequestId
+from holdfast.core.scheduling.suspension import SuspensionDetector
 from holdfast.proto.errors import Fatal, HoldfastError, NoLeader, NotLeader, Sealed
 from holdfast.server.process.disk import DiskRoom
 from holdfast.storage.batch import Batch

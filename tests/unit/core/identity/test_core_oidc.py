@@ -13,7 +13,7 @@ from support.node.core_node import CoreNode, run_due_work
 from holdfast.core.identity.oidc import claims
 from holdfast.core.identity.oidc.provider import CODE_S
 from holdfast.core.identity.oidc.records import Code
-from holdfast.core.policy.templates import AliasFacts, GroupFacts, Subject
+from holdfast.core.identity_templates import AliasFacts, GroupFacts, Subject
 from holdfast.core.request import Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 

@@ -20,10 +20,10 @@ from support.node.local_consensus import LocalConsensus
 from support.samples.database import FakeDriver
 
 from holdfast.common import json_codec
-from holdfast.core.background import throttle as making_way
 from holdfast.core.leases import store
 from holdfast.core.leases.expiration_manager import BEGIN_S, GRACE_S, RATE_PER_S
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.scheduling import throttle as making_way
 from holdfast.engines.database.drivers import Connections
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.transaction import Transaction

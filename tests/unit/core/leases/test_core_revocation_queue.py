@@ -3,6 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.leases.revocation_queue import (
     CALLS_MAX_MOUNT,
     PAGES_MAX_MOUNT,
@@ -12,7 +13,6 @@ from holdfast.core.leases.revocation_queue import (
     TOGETHER_MAX,
     RevocationQueue,
 )
-from holdfast.core.shares.queue import Tenant
 
 
 def begun(waiting: RevocationQueue, clock_s: float) -> list[tuple[str, list[str]]]:

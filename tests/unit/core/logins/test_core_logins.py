@@ -9,11 +9,11 @@ import pytest
 from support.node.core_node import CoreNode, request_id, run_due_work
 
 from holdfast.auth.common import passwords
-from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import LOCKED_S, THRESHOLD, FailedLogins
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.request import Response
+from holdfast.core.scheduling.worker_pool import WorkerPool
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,

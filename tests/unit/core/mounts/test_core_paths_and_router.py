@@ -6,10 +6,10 @@ import pytest
 
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.router import Router
-from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.core.plugin import HandlerContext, Json, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.request import PATH_BYTES_MAX, Request
+from holdfast.core.sys.system import system_mounts
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound, Unimplemented
 

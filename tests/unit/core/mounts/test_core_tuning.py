@@ -9,7 +9,7 @@ from support.node.feature_levels import set_level
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.request import Response
-from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction

@@ -16,6 +16,7 @@ from support.network.connect_proxy import ConnectProxy, connect_proxy
 from holdfast.common.network.errors import LookupFailed, LookupTimedOut
 from holdfast.common.network.resolver import SERVER_NAMES, Resolved
 from holdfast.common.proxy import Proxy, export
+from holdfast.core.fairness.queue import NODE
 from holdfast.core.notifications import payloads, transport
 from holdfast.core.notifications.destinations import allows_address, allows_url, parse_hosts
 from holdfast.core.notifications.messages import ADDED, AttentionItem, Format, Message
@@ -27,7 +28,6 @@ from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin.attention import Kind, Reason
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.request import Operation
-from holdfast.core.shares.queue import NODE
 from holdfast.proto.errors import InvalidArgument
 
 NOW = datetime.now(UTC)

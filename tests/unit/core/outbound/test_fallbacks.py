@@ -10,12 +10,12 @@ from support.node.attention import attention_paths
 from support.node.core_node import CoreNode
 
 from holdfast.auth.cert import CertMethod
+from holdfast.core.fairness.queue import NODE
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.destinations import PER_MOUNT_MAX
 from holdfast.core.outbound.fallback_log import RETENTION_S, find_in_use
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.resources import resources
-from holdfast.core.shares.queue import NODE
 from holdfast.proto.errors import Cancelled, NotAttempted, Rejected, Sealed, Unavailable, Unreachable, from_wire
 
 TYPES = (Unreachable, Rejected, NotAttempted, Cancelled)

@@ -12,11 +12,11 @@ import pytest
 from support.node.engines import mounted_node
 
 from holdfast.common import http
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.outbound import http_calls, pools, resources
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.destinations import Outcome
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.shares.queue import Tenant
 from holdfast.engines.aws import AwsEngine
 from holdfast.proto.errors import Unavailable
 

@@ -12,13 +12,13 @@ from support.node.core_node import CoreNode
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.kubernetes import KubernetesMethod
+from holdfast.core.fairness.queue import Tenant
 from holdfast.core.outbound import threads
 from holdfast.core.outbound.attempts import CircuitOpen
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.destinations import Outcome
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.threads import RequestThreads, run_in_thread
-from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import PermissionDenied, Unavailable
 
 

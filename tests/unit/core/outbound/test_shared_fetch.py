@@ -9,10 +9,10 @@ from support.fakes.stub_http_server import stub_http_server
 from support.network.faulty_peers import faulty_peer
 
 from holdfast.auth.common.http_client import fetch
+from holdfast.core.fairness.queue import NODE
 from holdfast.core.outbound.caller import calling_for, current_caller
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
-from holdfast.core.shares.queue import NODE
 from holdfast.proto.errors import Rejected, Unreachable
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

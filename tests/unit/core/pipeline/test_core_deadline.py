@@ -6,7 +6,7 @@ from typing import NoReturn
 import pytest
 
 from holdfast.cluster.alarms import Alarms
-from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.deadline import Deadline
 
 
 class NoAlarms(Alarms):

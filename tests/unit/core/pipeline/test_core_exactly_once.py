@@ -10,10 +10,10 @@ from support.node.lagging import lag_behind
 from support.node.local_consensus import Fault
 from support.virtual.suspension import Suspension
 
-from holdfast.core.background.suspension import DRAIN_S, STOOD_S_MIN, SuspensionDetector
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.request import RequestId
+from holdfast.core.scheduling.suspension import DRAIN_S, STOOD_S_MIN, SuspensionDetector
 from holdfast.proto.errors import (
     Conflict,
     Corruption,

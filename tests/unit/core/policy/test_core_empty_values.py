@@ -12,10 +12,10 @@ from support.node.core_node import CoreNode
 from support.node.stored_state import findings
 
 from holdfast.auth.userpass import UserpassMethod
+from holdfast.core.identity_templates import AliasFacts, GroupFacts, Subject
 from holdfast.core.policy import passwords
 from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.rules import read
-from holdfast.core.policy.templates import AliasFacts, GroupFacts, Subject
 from holdfast.core.request import Operation
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine

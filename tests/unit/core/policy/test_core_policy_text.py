@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from holdfast.common import hcl
+from holdfast.core.identity_templates import Directive
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.rules import Capability, read
-from holdfast.core.policy.templates import Directive
 from holdfast.proto.errors import InvalidArgument
 
 VAULT = """

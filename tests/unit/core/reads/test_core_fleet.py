@@ -11,11 +11,11 @@ from support.sample_plugins.other_engines import DoorMethod
 
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.core.audit import AuditBroker
-from holdfast.core.mounts import engine as mounts
 from holdfast.core.namespaces import engine as namespaces
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.policy import store
 from holdfast.core.policy.acl import Acl
+from holdfast.core.sys import mounts
 from holdfast.proto.errors import NotFound, PermissionDenied, Unauthenticated
 from holdfast.storage.cache import RecordCache
 

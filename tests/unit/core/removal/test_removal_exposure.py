@@ -6,7 +6,7 @@ import pytest
 from support.node.audit_search import AuditedNode, scan_inline
 from support.node.removals import Company
 
-from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound

@@ -12,9 +12,9 @@ from support.node.feature_levels import set_level
 from support.node.leader_and_follower import Pair
 from support.node.workers import node_with_workers
 
+from holdfast.core import response_codec
 from holdfast.core.audit import AuditBroker
 from holdfast.core.measurements import Measurements
-from holdfast.core.pipeline import response_codec
 from holdfast.core.request import Request, Response
 from holdfast.core.strict_requests.spellings import Spelling
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from support.node.pki import WEB, issued, pki
 
-from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.core.plugin.helpers.crypto import private_keys
+from holdfast.core.scheduling.worker_pool import WorkerPool
 
 
 @pytest.mark.parametrize(("bits", "jobs"), [(256, 0), (384, 2)])

@@ -6,7 +6,7 @@ import random
 import pytest
 import yaml
 
-from holdfast.core.binary.host import catalog
+from holdfast.core.plugin_host import catalog
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.config import ConfigError
 from holdfast.server.config_file import convert, parse

@@ -17,7 +17,7 @@ from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import OutcomeUnknown, Uninitialized
 from holdfast.server.diagnose.initialization import check_initialization
 from holdfast.server.initialization.backups import BackupProbe
-from holdfast.server.recovery import data_folders
+from holdfast.server.quorum_recovery import data_folders
 
 
 async def grow_from_one_node(site: Site, setting: str) -> None:

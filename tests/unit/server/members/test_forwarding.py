@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from support.node.front_end import Switchboard
 from support.pytest_plugins.examples import examples
 
-from holdfast.core.pipeline import response_codec
+from holdfast.core import response_codec
 from holdfast.core.request import Consistency, Operation, RawBody, Request, RequestId, Response
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotLeader, OutcomeUnknown
 from holdfast.server.members.forwarding import (

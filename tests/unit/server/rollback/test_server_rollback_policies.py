@@ -10,10 +10,10 @@ from support.node.kv import list_rule
 from holdfast.core.plugin.effects import Check, Via
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import Capability, Rule, read
-from holdfast.server.rollback import routes
-from holdfast.server.rollback.patterns import PatternIndex, overlap
-from holdfast.server.rollback.policies import render, restrict, withhold_filtered_lists
-from holdfast.server.rollback.routes import Alternative, find_bypasses
+from holdfast.server.rollback.copiers import routes
+from holdfast.server.rollback.copiers.patterns import PatternIndex, overlap
+from holdfast.server.rollback.copiers.policies import render, restrict, withhold_filtered_lists
+from holdfast.server.rollback.copiers.routes import Alternative, find_bypasses
 
 PATHS = ["/".join(names) for length in (1, 2, 3) for names in itertools.product(("a", "ab", "c"), repeat=length)]
 

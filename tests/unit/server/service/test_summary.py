@@ -17,7 +17,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import TABLE_PATH as NAMESPACES
 from holdfast.core.network.guard import rules_path
-from holdfast.core.vault_mode.state import SETTING_PATH
+from holdfast.core.vault_mode_setting import SETTING_PATH
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,

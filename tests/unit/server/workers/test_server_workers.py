@@ -20,13 +20,13 @@ from holdfast.client.cli.commands.audit_chain import Chains
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.clock import elapsed_s
+from holdfast.core.fairness.limit import LimitRegistry
 from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, ROUTES
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.submission import Submission, sign
 from holdfast.core.plugin import Operation
 from holdfast.core.reads.read_path import ReadPath
 from holdfast.core.request import Consistency, Request
-from holdfast.core.shares.limit import LimitRegistry
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.gateways.common.call import Call
