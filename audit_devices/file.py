@@ -14,8 +14,6 @@ file, the main process writes the worker's entries to the node's file. Audit sea
 numbers of rotated files (`core/audit_search/log_files.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -4,8 +4,6 @@ An entry counts as recorded once the receiver responds with a 2xx status. Entrie
 flight are batched into the next one. After a timeout the same lines are sent again, so a receiver may see duplicates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import re

@@ -4,8 +4,6 @@ The receiver acknowledges nothing, so an entry counts as recorded once the local
 is lost later shows as a gap in the hash chain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -6,8 +6,6 @@ holds one complete line. Syslog has no acknowledgements, so an entry counts as r
 accepted it. An entry that is lost later shows as a gap in the hash chain.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -10,8 +10,6 @@ ids/<name>     the account that last logged in under a name
 The access token is stored in the entry of the login's token, so that each renewal can ask GitHub again.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence

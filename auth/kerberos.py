@@ -9,8 +9,6 @@ used/<...>      the replay cache
 MIT Kerberos parses the client's token in a separate process: see `common/gssapi.py`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import subprocess

@@ -5,8 +5,6 @@ config         the API server and the credentials for it
 roles/<name>   the accepted service accounts and the token parameters
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -9,8 +9,6 @@ The password is sent to the LDAP server and never stored. An unknown user gets t
 The entity alias and the lockout use the entry's canonical name, whichever of its names the user typed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 from typing import Annotated, Any

@@ -9,8 +9,6 @@ The server must sign its responses with a Message-Authenticator (RFC 3579): othe
 rejection into a login (CVE-2024-3596).
 """
 
-from __future__ import annotations
-
 import io
 import math
 from collections.abc import AsyncIterator, Mapping, Sequence

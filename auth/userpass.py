@@ -11,8 +11,6 @@ A bcrypt hash is replaced at the user's first login. Until the last one is gone,
 Argon2id hash and the most expensive bcrypt hash in use, so its duration does not reveal which users exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 

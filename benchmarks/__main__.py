@@ -1,7 +1,5 @@
 """`holdfast-bench`, also as `python -m holdfast.benchmarks`. See DESIGN.md."""
 
-from __future__ import annotations
-
 import signal
 import sys
 

@@ -1,7 +1,5 @@
 """`holdfast-bench agent`: the agent's memory, and the time from a KV change to its file, beside Vault Agent."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

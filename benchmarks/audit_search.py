@@ -3,8 +3,6 @@
 The log is written by real reads. The page cache holds it, unless it is larger than the machine's free memory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import statistics

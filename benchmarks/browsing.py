@@ -3,8 +3,6 @@
 It uses Vault's HTTP API, as the web UI does, with a token that has an ordinary policy.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 import time

@@ -1,7 +1,5 @@
 """Runs workloads on several servers in short alternating rounds, so that background load affects all equally."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Callable, Sequence

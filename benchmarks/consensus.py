@@ -5,8 +5,6 @@ runs in the event loop of the target node, like a gateway. Failover is timed fro
 surviving node acknowledges to a writer that retries without backoff.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -3,8 +3,6 @@
 The worker module is named as a string because benchmarks must not import the node.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`holdfast-bench events`: the time from a write to its event, with many subscribers on three nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

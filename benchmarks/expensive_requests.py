@@ -1,7 +1,5 @@
 """The most expensive known requests, each at its documented size limit (docs/reference/limits.md)."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

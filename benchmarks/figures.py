@@ -1,7 +1,5 @@
 """The results of a benchmark that is one table: a column for each server, and a verdict for each target."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`holdfast-bench footprint`: the memory, CPU time and disk space that a small team's nodes need."""
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import ExitStack, closing

@@ -3,8 +3,6 @@
 It covers nanoseconds to hours in a few kilobytes with an error of at most 0.8 %. Histograms can be added.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

@@ -4,8 +4,6 @@ A closed loop keeps a fixed number of requests in flight. An open loop sends req
 responses.
 """
 
-from __future__ import annotations
-
 import math
 import select
 import time

@@ -1,7 +1,5 @@
 """Describes the benchmark environment: the machine, the nodes' file system and the background load."""
 
-from __future__ import annotations
-
 import math
 import os
 import platform

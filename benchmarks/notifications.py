@@ -1,7 +1,5 @@
 """`holdfast-bench notifications`: the time from a write to its webhook, and its cost, with many subscriptions."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

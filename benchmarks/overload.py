@@ -4,8 +4,6 @@ The callers use the SDK and run in separate processes. A bystander client sends 
 with each other; the absolute numbers depend on the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import ssl

@@ -1,7 +1,5 @@
 """Computes percentiles and throughput from latencies. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Plots a comparison: CPU time per workload, latency percentiles up to p99.99, and p95 against offered load."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

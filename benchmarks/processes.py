@@ -1,7 +1,5 @@
 """Measures the CPU time and memory of processes. Linux only."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

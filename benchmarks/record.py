@@ -1,7 +1,5 @@
 """The raw benchmark results as stored in a file. Everything in a report is computed from them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """`holdfast-bench removal`: how long a person's removal takes among many tokens, and how reads fare meanwhile."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping

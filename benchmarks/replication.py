@@ -3,8 +3,6 @@
 Measures the overhead on the primary, the replication lag, and the duration and data loss of a failover.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import tempfile

@@ -4,8 +4,6 @@ The load runs in a separate process and uses the SDK. Results depend on the mach
 only runs made together.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """`holdfast-bench results`: generates a results page from saved runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The measurements file: a section of Markdown tables for each benchmark. A run replaces its own section."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """`holdfast-bench run`: the runner without a fleet. It uses each server's own API, and can use running servers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path

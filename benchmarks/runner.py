@@ -1,7 +1,5 @@
 """The benchmark runner: owns a run's folder and servers, runs the workloads, and writes the results."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import datetime
@@ -11,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import click
 
@@ -33,8 +31,6 @@ class Closable(Protocol):
     def close(self) -> None: ...
 
 
-S = TypeVar("S", bound=Closable)
-
 Job = tuple[Workload, Sequence[Server]]
 """A workload, and the servers that run it."""
 
@@ -52,7 +48,7 @@ class Runner:
         self._machine = describe(folder)
         self._numbers = itertools.count(1)
 
-    def start(self, create: Callable[[Path], S]) -> S:
+    def start[S: Closable](self, create: Callable[[Path], S]) -> S:
         """Create a server in a new folder. It is closed when the run ends."""
         return self._stack.enter_context(contextlib.closing(create(self._folder / str(next(self._numbers)))))
 

@@ -1,7 +1,5 @@
 """The secrets that benchmarks write and read. Each is unique, so that a response with the wrong secret is detected."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 

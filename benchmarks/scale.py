@@ -1,7 +1,5 @@
 """`holdfast-bench scale`: compares a cluster of 10,000 secrets with a much larger one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial

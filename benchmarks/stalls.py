@@ -6,8 +6,6 @@ spent waiting for a processor does not count. The CPU time of the node's other t
 figure an upper bound.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """`holdfast-bench summary`: generates the page for users. All its figures come from the measurements file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path

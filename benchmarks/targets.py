@@ -1,7 +1,5 @@
 """Evaluates results against the performance targets in `targets.yaml`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

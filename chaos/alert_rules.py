@@ -3,8 +3,6 @@
 Rules wait for minutes and faults last for seconds, so a recording is replayed in slow motion.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import subprocess

@@ -4,8 +4,6 @@ A node with a bug runs from a patched copy of the source (`patched_source.py`); 
 Every checker that a scenario relies on should appear in this table at least once.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 `campaign.json`, next to the report folders, records the runs and the machine.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import platform

@@ -1,7 +1,5 @@
 """Generates the results page of a campaign, such as `RESULTS.md`: what ran, on which machine, and the verdicts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path

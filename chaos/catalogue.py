@@ -3,8 +3,6 @@
 It has those in `scenarios/`, the self-checks (which inject a known bug) and their controls (the same without the bug).
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from dataclasses import replace

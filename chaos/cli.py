@@ -1,7 +1,5 @@
 """`holdfast-chaos`: list, run, self-check, replay, report, results, export."""
 
-from __future__ import annotations
-
 import secrets
 import shlex
 import sys

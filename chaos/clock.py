@@ -1,7 +1,5 @@
 """The harness's clock. Clock faults affect only the nodes, never this clock."""
 
-from __future__ import annotations
-
 import time
 
 

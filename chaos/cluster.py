@@ -3,8 +3,6 @@
 `holdfast.client.local` defines how a node is configured and started.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import signal

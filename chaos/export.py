@@ -6,8 +6,6 @@ if it failed or its outcome is unknown, and exported as a plain write if it succ
 histories.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence

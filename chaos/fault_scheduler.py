@@ -5,8 +5,6 @@ with an end time is being injected, so that the fault stays active for its whole
 step happened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -11,8 +11,6 @@ Other entries (faults, roles, seal states) are `info` without `op`. A history co
 markers that workloads write, never tokens, key shares or passwords.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

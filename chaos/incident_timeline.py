@@ -3,8 +3,6 @@
 A finder is a pure function that searches a run's history for the event that corresponds to one timeline entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

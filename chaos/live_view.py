@@ -1,7 +1,5 @@
 """The progress display of a run: redrawn in place on a terminal, appended as plain lines otherwise."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import threading

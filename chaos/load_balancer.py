@@ -1,7 +1,5 @@
 """HAProxy in front of the cluster. It neither retries nor redispatches, so it hides no failure from its clients."""
 
-from __future__ import annotations
-
 import csv
 import shutil
 import socket

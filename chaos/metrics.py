@@ -1,7 +1,5 @@
 """Scrapes and parses a node's Prometheus metrics."""
 
-from __future__ import annotations
-
 import urllib.request
 
 from holdfast.chaos.world import Node, World

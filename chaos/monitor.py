@@ -3,8 +3,6 @@
 Every response is recorded, even if unchanged, so that a checker can reason about the interval between two entries.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The outcome of a run: the schema of verdict.json."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from pathlib import Path

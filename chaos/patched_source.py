@@ -1,7 +1,5 @@
 """Creates patched copies of Holdfast's source. The installed package is never modified."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass

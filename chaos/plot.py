@@ -3,8 +3,6 @@
 matplotlib is part of the `chaos` extra. Without it, only the plot is omitted from the report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

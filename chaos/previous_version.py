@@ -1,7 +1,5 @@
 """Locates the older Holdfast installation on which nodes start in an upgrade scenario."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

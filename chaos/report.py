@@ -1,7 +1,5 @@
 """Renders the Markdown report of a run, and the summary table of several runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

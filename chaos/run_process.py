@@ -3,8 +3,6 @@
 With the netns and vswitch hosts it is PID 1 of the sandbox. It writes the result to the report folder.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Executes one run, from setup to verdict. DESIGN.md lists the phases."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import shutil

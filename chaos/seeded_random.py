@@ -3,8 +3,6 @@
 Each consumer has its own stream, identified by labels, so that thread scheduling does not affect the choices.
 """
 
-from __future__ import annotations
-
 import hashlib
 from random import Random  # noqa: TID251  the one place where a seed becomes a source of randomness
 

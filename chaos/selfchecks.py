@@ -4,8 +4,6 @@ A self-check passes only if every checker listed for the bug reports a violation
 without the bug and must pass normally, which shows that the bug caused the violations.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Records what a load balancer, a new client and Prometheus see of each node, including those of a second cluster."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import closing

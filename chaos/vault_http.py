@@ -1,7 +1,5 @@
 """A minimal client of Vault's HTTP API: one HTTP/1.1 connection, and no retries."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import select

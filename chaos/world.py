@@ -1,7 +1,5 @@
 """The context available to faults, workloads and steps: cluster, network, history, randomness and time."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence

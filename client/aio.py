@@ -5,11 +5,9 @@ async with AsyncClient() as client:
     names = [name async for name in client.kv.list("myapp")]
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from grpc import StatusCode, aio
 
@@ -28,8 +26,6 @@ from holdfast.client.sync import Client
 from holdfast.client.transport.channels import channel_arguments, credentials
 from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling
 from holdfast.common.clock import elapsed_s
-
-T = TypeVar("T")
 
 
 class AsyncClient(ClientBase):
@@ -114,10 +110,10 @@ class AsyncClient(ClientBase):
         for channel in channels:
             await channel.close()
 
-    async def _execute(self, call: Call[T]) -> T:
+    async def _execute[T](self, call: Call[T]) -> T:
         return await self._run(call, self._state.begin(call, self._clock()))
 
-    async def _run(self, call: Call[T], session: CallSession) -> T:
+    async def _run[T](self, call: Call[T], session: CallSession) -> T:
         while True:
             attempt = session.attempt(self._clock())
             if self._sites is not None and self._sites.needs_check(call, attempt.address):

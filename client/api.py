@@ -5,11 +5,9 @@ locally), Overloaded, and Unavailable or its subclasses Sealed, Uninitialized an
 Writes can also raise OutcomeUnknown. Each docstring lists any other errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.calls import kv, logical
 from holdfast.client.calls.call import Call
@@ -19,7 +17,6 @@ from holdfast.proto.errors import HoldfastError
 if TYPE_CHECKING:
     from holdfast.client.watch import KvWatch
 
-T = TypeVar("T")
 Results = list[KvSecret | HoldfastError]
 """The return type of `get_many`."""
 
@@ -27,7 +24,7 @@ Results = list[KvSecret | HoldfastError]
 class Run(Protocol):
     """Executes a call and returns its result."""
 
-    def __call__(self, call: Call[T], /) -> T: ...
+    def __call__[T](self, call: Call[T], /) -> T: ...
 
 
 class Kv:

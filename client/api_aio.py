@@ -1,11 +1,9 @@
 """The asyncio client's API: awaitable versions of the blocking methods, with the same signatures and docstrings."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Concatenate, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Protocol, cast
 
 from holdfast.client import api, api_operators
 from holdfast.client.api import Results
@@ -17,17 +15,14 @@ from holdfast.client.results import KvEvent, KvSecret
 if TYPE_CHECKING:
     from holdfast.client.watch_aio import AsyncKvWatch
 
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
-
 
 class RunAsync(Protocol):
     """Executes a call and awaits its result."""
 
-    async def __call__(self, call: Call[T], /) -> T: ...
+    async def __call__[T](self, call: Call[T], /) -> T: ...
 
 
-def documented_as(blocking: Callable[..., Any]) -> Callable[[F], F]:
+def documented_as[F: Callable[..., Any]](blocking: Callable[..., Any]) -> Callable[[F], F]:
     """Return a decorator that copies the docstring of the blocking method."""
 
     def decorate(method: F) -> F:

@@ -1,7 +1,5 @@
 """The key management API of both clients: rekey, root token generation and key rotation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

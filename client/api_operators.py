@@ -1,7 +1,5 @@
 """The operator API: sealing, cluster membership and autopilot. `api.py` lists the errors that any call can raise."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from holdfast.client.api import Run

@@ -2,8 +2,6 @@
 
 # ruff: noqa: SLF001 - extends the blocking client for the commands, without adding to its public API
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from holdfast.proto.errors import HoldfastError, Sealed

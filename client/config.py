@@ -4,8 +4,6 @@ Each `HOLDFAST_*` variable falls back to the `VAULT_*` and then the `BAO_*` vari
 counts as unset.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,8 +5,6 @@ never does), unseals at startup, and restarts a killed node. As in production, a
 shares are entered.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Parsing and formatting of durations in settings and flags: `90`, `90s`, `500ms`, `1h30m`."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from decimal import Decimal
 

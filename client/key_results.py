@@ -1,7 +1,5 @@
 """The results of key management calls. No repr shows a share, an OTP or a token."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime
 

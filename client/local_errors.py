@@ -1,7 +1,5 @@
 """Client-side additions to `holdfast.proto.errors`. They can be imported without gRPC."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from holdfast.proto import errors

@@ -1,7 +1,5 @@
 """An engine's response. It is apart from `results.py`, whose other classes `holdfast-vault` need not create."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

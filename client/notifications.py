@@ -1,7 +1,5 @@
 """Manages notification subscriptions, for `holdfast notification` and for programs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

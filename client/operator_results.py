@@ -1,7 +1,5 @@
 """The immutable results of operator calls: seal status, membership and node state."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 The first read waits for one event loop iteration, during which others join it. A lone read is sent unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
@@ -18,7 +16,7 @@ from holdfast.proto import errors
 _FINAL_ERRORS = (errors.NotFound, errors.PermissionDenied, errors.Unauthenticated)
 """Errors that mean the same for a batched read as for an individual one, so they need no retry."""
 
-_Waiting = tuple[Call[KvSecret], "asyncio.Future[KvSecret]"]
+type _Waiting = tuple[Call[KvSecret], "asyncio.Future[KvSecret]"]
 
 
 class Batcher:

@@ -1,7 +1,5 @@
 """Renews the current token while a long-running command needs it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Changes a cluster's replication role, for `holdfast operator replication` and for programs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The immutable results of KV and logical calls. No repr shows a secret."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@
 - No attempt continues past the call's deadline.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The results of calls about auto-unseal providers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta

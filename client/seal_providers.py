@@ -3,8 +3,6 @@
 Every call needs a token with `sudo`. `api.py` lists the errors that any call can raise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.client.api import Run

@@ -3,8 +3,6 @@
 This module does no I/O. It describes attempts, and `sync.py` and `aio.py` execute them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import os

@@ -1,7 +1,5 @@
 """Local snapshot files: verification, and atomic writes that overwrite only on request."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Saves and restores snapshots through the streaming calls of SnapshotService."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ with Client() as client:  # settings from HOLDFAST_ADDR, HOLDFAST_TOKEN, HOLDFAS
     print(client.kv.get("myapp/db").data)
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time
@@ -14,7 +12,7 @@ import weakref
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 
 import grpc
 
@@ -37,7 +35,6 @@ if TYPE_CHECKING:
     from holdfast.client.snapshots import Snapshots
     from holdfast.client.watch import KvWatch
 
-T = TypeVar("T")
 
 FORK_HANDLERS: weakref.WeakKeyDictionary[Any, Callable[[Any], None]] = weakref.WeakKeyDictionary()
 """Maps each live object to the function that resets it in a forked child. `os` cannot unregister a handler."""
@@ -209,11 +206,11 @@ class Client(ClientBase):
         """Return the context in which a call starts, whether it is unary, a transfer or a watch. For the CLI."""
         return nullcontext(call)
 
-    def _execute(self, call: Call[T]) -> T:
+    def _execute[T](self, call: Call[T]) -> T:
         with self._intercept(call):
             return self._run(call, self._state.begin(call, self._clock()))
 
-    def _run(self, call: Call[T], session: CallSession) -> T:
+    def _run[T](self, call: Call[T], session: CallSession) -> T:
         while True:
             attempt = session.attempt(self._clock())
             if self._sites is not None and self._sites.needs_check(call, attempt.address):

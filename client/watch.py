@@ -3,8 +3,6 @@
 Both clients use `Position` and `Attempts`. The asyncio watch is in `watch_aio.py`.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Protocol, Self, cast

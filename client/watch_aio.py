@@ -1,7 +1,5 @@
 """The asyncio version of `watch.py`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Self

@@ -3,8 +3,6 @@
 Request timeouts are nearly always cancelled, and a timer for each would cost more than the request itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Aligns periodic tasks to a common interval. On an idle process, each timer wakeup costs more than the task."""
 
-from __future__ import annotations
-
 import asyncio
 
 BEAT_S = 0.5

@@ -4,8 +4,6 @@ One timer compares a few values for all loops, so an applied entry costs nothing
 change. A loop whose step reads something else is late by at most `IDLE_S_MAX`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ A process stores it as an offset from its own monotonic clock, so reading it nee
 wall clock does not move it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from holdfast.cluster.runtime import Runtime

@@ -4,8 +4,6 @@ The state is one record of the cluster's own, which exists only during a drill. 
 and a promotion write it without a key, in the same step as the data becomes servable. See `replication/DESIGN.md`.
 """
 
-from __future__ import annotations
-
 import enum
 
 import msgspec

@@ -1,7 +1,5 @@
 """Decides whether a Fatal stops the node. The main process and every worker pass theirs through here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeGuard
 

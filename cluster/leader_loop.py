@@ -1,7 +1,5 @@
 """A loop for the leader's background work, which runs one step at a time for the life of the node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The injected dependencies of every part of a node: time, randomness and process termination."""
 
-from __future__ import annotations
-
 import os
 import random  # noqa: TID251 - handed out from here
 import time

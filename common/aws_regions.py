@@ -1,7 +1,5 @@
 """The regions that AWS requests must be signed for, and the hosts of STS."""
 
-from __future__ import annotations
-
 _IAM_REGIONS = {"cn-": "cn-north-1", "us-gov-": "us-gov-west-1"}
 
 

@@ -1,8 +1,6 @@
 """Signs a request to a node's AWS API with a session token, for the benchmarks and the chaos harness, which do not
 depend on an AWS SDK."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from datetime import datetime

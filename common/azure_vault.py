@@ -1,7 +1,5 @@
 """The state of an Azure vault, as a node reports it at `sys/azure-vault` and `holdfast azure-vault` reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any, Literal

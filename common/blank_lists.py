@@ -1,7 +1,5 @@
 """Recognizes a list that was built from empty variables."""
 
-from __future__ import annotations
-
 import re
 
 _SEPARATORS_ONLY = re.compile(r"[\s,]*")

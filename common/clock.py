@@ -1,7 +1,5 @@
 """The clock with which the client and the node measure ages, and the test for a time from a wrong clock."""
 
-from __future__ import annotations
-
 import sys
 import time
 

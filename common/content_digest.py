@@ -1,7 +1,5 @@
 """The digests by which a rollback recognizes a value that an import read from Vault."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

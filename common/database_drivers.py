@@ -1,7 +1,5 @@
 """The built-in database drivers. The engine, a migration and a rollback all read this table."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Parses durations such as `90s`, `500ms`, `1h30m` and `30d`, for requests, node.yaml and the command line."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 

@@ -4,8 +4,6 @@ Most of them read as if they were omitted, which can remove a restriction. Vault
 installations depend on it, so they cause a warning instead of an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.common.blank_lists import is_blank_list

@@ -1,7 +1,5 @@
 """The names of extended key usages. Vault ignores a name with a prefix or an underscore, such as `client_auth`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Copies of TLS files in memory. Libraries read such files on the event loop, which a share that hangs would block."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 Each function returns False if the path leads nowhere, and raises OSError if that is unknown.
 """
 
-from __future__ import annotations
-
 import errno
 import stat
 from pathlib import Path

@@ -3,8 +3,6 @@
 Every function waits for the disk, so frequent callers use a thread.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Patterns in which only `*` is a wildcard, as in Vault's token roles and event types."""
 
-from __future__ import annotations
-
 
 def matches_glob(text: str, pattern: str) -> bool:
     """Return whether the whole text matches. `*` stands for any characters, including "/"."""

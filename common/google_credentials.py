@@ -1,7 +1,5 @@
 """Parses Google's credentials files with its SDK, which is an optional dependency."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Mapping
 from typing import Any

@@ -5,8 +5,6 @@ because the Python packages need a compiler on every machine. Run as a program, 
 parses untrusted input outside the process that holds the node's keys.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

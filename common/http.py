@@ -5,8 +5,6 @@ Every request has a deadline that covers the whole response, and a size limit. T
 quote a request or a response. It connects through `network/`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

@@ -5,8 +5,6 @@ the write is rejected, and the node refuses to use such a setting that is alread
 threads that have no request context, so the choice applies to the whole process, like the outbound proxy.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from collections.abc import Iterable

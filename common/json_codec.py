@@ -3,8 +3,6 @@
 Integers keep their full size, and numbers with a fraction keep their spelling: 3.10 stays 3.10.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import json.encoder

@@ -7,8 +7,6 @@ Parsed JSON takes up to 50 times the memory of its text, so the largest texts ar
 Requests that already hold parsed data therefore finish first, and a burst of large requests waits unparsed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -4,8 +4,6 @@
 paths*, which have a route after the mount: `secret/data/team/db`, `secret/metadata/team/db`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from holdfast.proto.errors import NO_ROUTE, NotFound

@@ -1,7 +1,5 @@
 """Keeps libraries' debug messages out of a log. botocore's, for example, have whole responses with credentials."""
 
-from __future__ import annotations
-
 import logging
 
 

@@ -1,7 +1,5 @@
 """Files that exist only in memory. The Linux package's Python lacks `os.memfd_create`, so this calls the C library."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Formats sets of numbers, such as a key's versions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

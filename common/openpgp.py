@@ -1,7 +1,5 @@
 """The encodings of OpenPGP messages and key files."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 from itertools import takewhile

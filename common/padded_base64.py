@@ -1,7 +1,5 @@
 """Base64 with padding, as in requests and configurations."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 

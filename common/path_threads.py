@@ -6,8 +6,6 @@ That is why the table belongs to the process. A thread ends when it has no calls
 Only a periodic caller asks it to wait for the next call, because starting a thread costs more than a `stat`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import deque
@@ -15,12 +13,10 @@ from collections.abc import Callable, Hashable
 from concurrent.futures import Executor, Future
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import Unavailable
-
-T = TypeVar("T")
 
 WAITING_MAX = 1024
 """How many calls may wait for one key. A call whose caller has given up does not count."""
@@ -94,7 +90,7 @@ class _OneCall(Executor):
         self._linger_s = linger_s
         self.call: Future[Any] | None = None
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+    def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         with _lock:
             queue = _queues.get(self._key)
             if queue is not None and sum(not call.cancelled() for call, _ in queue.calls) >= WAITING_MAX:

@@ -4,8 +4,6 @@ The node's configuration selects the proxy. Cloud SDKs and gRPC read proxy varia
 run in child processes, so `holdfastd` replaces those variables at startup (`export`) instead of passing it around.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """Random identifiers, names and passwords."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import Callable
 

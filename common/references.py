@@ -1,7 +1,5 @@
 """Vault's indirect values: `env://NAME`, `file://PATH` and `string://TEXT`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Describes exceptions and warnings for a log. A library's message may quote its input, so it is left out."""
 
-from __future__ import annotations
-
 import logging
 import re
 import sys

@@ -1,7 +1,5 @@
 """Compares a seal provider in a node's file with the stored one, for the node and for the upgrade check."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """go-sockaddr's templates, such as `{{ GetPrivateIP }}`, which select among this machine's network addresses."""
 
-from __future__ import annotations
-
 import ctypes
 import ipaddress
 import re

@@ -1,7 +1,5 @@
 """Makes a failed write to standard output an error, whatever the environment."""
 
-from __future__ import annotations
-
 import io
 import sys
 

@@ -1,7 +1,5 @@
 """Reports a process's state to systemd (sd_notify(3)), and the priority of its log lines (sd-daemon(3))."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

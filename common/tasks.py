@@ -1,13 +1,9 @@
 """Tasks that nobody awaits, or that outlive their caller."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Coroutine
 from contextvars import Context
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 def shield[T](work: Awaitable[T]) -> asyncio.Future[T]:
@@ -40,7 +36,7 @@ def shield[T](work: Awaitable[T]) -> asyncio.Future[T]:
 class BackgroundTasks(set[asyncio.Task[Any]]):
     """The running tasks of one owner. The event loop holds only weak references to them."""
 
-    def spawn(
+    def spawn[T](
         self, work: Coroutine[Any, Any, T], *, name: str | None = None, context: Context | None = None
     ) -> asyncio.Task[T]:
         """Run a coroutine as a task."""
@@ -69,7 +65,7 @@ class BackgroundTasks(set[asyncio.Task[Any]]):
 class SupervisedTasks(BackgroundTasks):
     """Reports a spawned task's failure at once. asyncio reports it only when the task is garbage collected."""
 
-    def spawn(
+    def spawn[T](
         self, work: Coroutine[Any, Any, T], *, name: str | None = None, context: Context | None = None
     ) -> asyncio.Task[T]:
         """Run a coroutine as a task. An exception that it raises goes to the loop's exception handler."""

@@ -1,7 +1,5 @@
 """Parses a point in time as people type it, for requests and the command line."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError

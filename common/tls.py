@@ -1,7 +1,5 @@
 """TLS that verifies certificates and offers ciphers the same way on every Python, and the reason when it fails."""
 
-from __future__ import annotations
-
 import importlib
 import ssl
 import sysconfig

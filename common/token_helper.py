@@ -1,7 +1,5 @@
 """The token helper of Vault's command: a program, named in `~/.vault`, that keeps the token instead of a file."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Mapping

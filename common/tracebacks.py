@@ -1,7 +1,5 @@
 """Frees the stack frames of a handled exception."""
 
-from __future__ import annotations
-
 
 def drop_traceback(error: BaseException) -> None:
     """Remove the traceback of an expected exception, and its links to earlier exceptions.

@@ -1,7 +1,5 @@
 """Base64 without padding, as in tokens, JOSE and gRPC metadata."""
 
-from __future__ import annotations
-
 import base64
 
 from holdfast.common.padded_base64 import decode_padded

@@ -1,7 +1,5 @@
 """Loads YAML within limits, and reports every invalid document as a YAMLError with a position."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

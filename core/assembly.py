@@ -1,7 +1,5 @@
 """What the composition root gives to `Core`, and the system mounts that every core has."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -6,8 +6,6 @@
 This module does not depend on any particular engine, protocol or storage backend.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Callable, Coroutine, Mapping, Sequence

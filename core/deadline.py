@@ -1,18 +1,14 @@
 """Request deadlines, which also count time during which the machine was suspended."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import types
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.cluster.alarms import Alarms
 from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import InvalidArgument, Unavailable
-
-T = TypeVar("T")
 
 TIMEOUT_S_MAX = 90.0
 """The maximum request timeout in seconds. Longer timeouts are capped."""
@@ -46,7 +42,7 @@ class Deadline:
             raise Unavailable(EXPIRED)
         return remaining
 
-    async def within(
+    async def within[T](
         self,
         work: Coroutine[Any, Any, T],
         overdue: Callable[[], bool] = lambda: False,

@@ -1,7 +1,5 @@
 """The drill state (`cluster/drill.py`) as requests and background jobs see it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 from holdfast.cluster.drill import DRILL_KEY, rejected_in_drill

@@ -3,21 +3,17 @@
 The request's own write must store what the leader needs to finish the work, because a follow-up can be interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 
 class Commit(Protocol):
     """Runs a step in a new transaction and commits its writes. After a conflict, the step runs again."""
 
-    async def __call__(self, step: Callable[[Transaction], Awaitable[T]], /) -> T: ...
+    async def __call__[T](self, step: Callable[[Transaction], Awaitable[T]], /) -> T: ...
 
 
 FollowUp = Callable[[Commit], Awaitable[Sequence[str]]]

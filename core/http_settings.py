@@ -3,8 +3,6 @@
 They are in one record, which the gateways consult for every request (`Inspector.get_http_settings`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

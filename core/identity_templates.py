@@ -20,8 +20,6 @@ Vault would render them (`Acl._ceiling`). Denying the rule's paths instead would
 broader one grant.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What the request path of one process counts and times. Recording must be cheap; `server/telemetry/` exports it."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from math import floor, log2

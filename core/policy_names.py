@@ -1,7 +1,5 @@
 """The names of the built-in policies, and the storage prefix of policies."""
 
-from __future__ import annotations
-
 from holdfast.core.mounts.scope import Scope
 
 DEFAULT_POLICY = "default"

@@ -3,8 +3,6 @@
 A writer that does not use `note_write` drops the notes. Nothing is then known, and every entry may have changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

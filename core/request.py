@@ -1,7 +1,5 @@
 """Request and response types: plain data, shared by all gateways and by request forwarding."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime

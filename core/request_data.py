@@ -3,8 +3,6 @@
 Both cost time per value, so for data with many values `prepare` computes them once, in a worker thread.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.common import json_codec

@@ -3,8 +3,6 @@
 JSON fields are embedded as JSON inside the msgpack, because msgpack integers are limited to 64 bits.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -3,8 +3,6 @@
 Holdfast has no experiments, licence, custom messages or `.well-known` redirects, so these lists are empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

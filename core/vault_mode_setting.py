@@ -1,7 +1,5 @@
 """The stored setting. Handlers find it in `HandlerContext.vault_mode` and `like_vault`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 import msgspec

@@ -7,8 +7,6 @@ There are two additions:
   of call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The HTTP server offers each complete request. One that is not taken here, or tha
 the application with the rest of its timeout. See core/reads/DESIGN.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """A client port, and the dispatch of its requests by content type and path. `http/` has the HTTP server."""
 
-from __future__ import annotations
-
 import socket
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence

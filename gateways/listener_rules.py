@@ -1,7 +1,5 @@
 """Applies a listener's request settings: X-Forwarded-For, limits, metrics access and custom response headers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

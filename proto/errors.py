@@ -37,8 +37,6 @@ A message says what happened, why, and what to do next. It never contains a secr
 share or a key. Handle errors by class, not by message text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import ClassVar
 

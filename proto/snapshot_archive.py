@@ -4,8 +4,6 @@ that it is complete.
 Holdfast's snapshot is split into several members, because tar needs the size of a member in advance.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import tarfile

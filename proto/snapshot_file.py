@@ -16,8 +16,6 @@ must read the records twice. Format 2 omits these fields, and the reader compute
 SHA-256 proves that the file is complete.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import struct

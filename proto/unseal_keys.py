@@ -3,8 +3,6 @@
 It is outside the barrier, so a sealed node can serve it, and a client can read it from a snapshot file.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 

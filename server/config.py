@@ -3,8 +3,6 @@
 `config_file.py` parses and validates the file. `configuration/preflight.py` checks the files and addresses in it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re

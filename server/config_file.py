@@ -4,8 +4,6 @@ Unknown fields and duplicate keys are rejected, so that a misspelt setting is ne
 the file and the field.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 import re

@@ -6,8 +6,6 @@ response. The process exits at the end of stdin. The load consists of random byt
 as a real node's gateways do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

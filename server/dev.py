@@ -4,8 +4,6 @@ The node is initialized and unsealed before its port opens, so the root token wo
 port accepts both plain HTTP, as Vault's does, and TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

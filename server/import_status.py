@@ -3,8 +3,6 @@
 These reports come from this node's applied state. Requests are admitted by the state that their transaction reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from prometheus_client.core import GaugeMetricFamily, Metric

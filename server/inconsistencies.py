@@ -1,7 +1,5 @@
 """Collects the inconsistent records that this node's processes meet, and has the leader store reports of them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 

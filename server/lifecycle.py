@@ -1,7 +1,5 @@
 """The lifecycle of a node process: start, run until a stop signal or a fatal error, and shut down."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine

@@ -3,8 +3,6 @@
 Each command imports its heavy dependencies lazily, so that `--help`, `--version` and usage errors are fast.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -4,8 +4,6 @@ Constructing a node opens the stores and connects the components; nothing runs u
 each part, and DESIGN.md explains the order of starting and stopping.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides whether this node may run binary plugins, and reads the records that their host needs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.drill import rejected_in_drill

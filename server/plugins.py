@@ -4,8 +4,6 @@ A plug-in runs in the node's process with the node's full access. It can therefo
 file, never by a request.
 """
 
-from __future__ import annotations
-
 import importlib
 import re
 from collections.abc import Callable, Mapping, Sequence

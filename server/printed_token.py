@@ -3,8 +3,6 @@
 It is a type prefix followed by the base64url of the msgpack fields and a 4-byte SHA-256 checksum.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

@@ -8,8 +8,6 @@ Once the node serves, it prints one line of JSON: its address, TLS files, root t
 TTLs of Vault's configuration with the notes about it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -5,8 +5,6 @@ concurrent write can cause them too: `inconsistency.checked` decides. They deriv
 ordinary errors takes the record for absent, and because released plugins catch that class.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

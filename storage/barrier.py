@@ -8,8 +8,6 @@ with a replaced keyring conflicts and is retried. Every record with a higher rev
 that keyring's active term.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A Batch is ordered by the leader, replicated through the log, and applied atomic
 timestamp, no encryption key and no plaintext.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 REVISION_BITS = 42

@@ -1,18 +1,13 @@
 """A read-only view that fetches the records of many requests at once, for batched reads."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from itertools import repeat
-from typing import TypeVar
 
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.cache import EXPANSION, CachedValue, RecordCache
 from holdfast.storage.transaction import PARSED_BYTES, Reader
 from holdfast.storage.view import CACHED_BYTES_MAX
-
-T = TypeVar("T")
 
 RECORD_BYTES_MAX = 32 * 1024
 """A larger record is skipped, because a batch is served without yielding."""
@@ -33,7 +28,7 @@ class BulkView:
         self._bytes_left = bytes_max
         self._used: list[CachedValue] = []
 
-    async def parsed(self, paths: Sequence[str], parse: Callable[[bytes | None], T]) -> list[T | None]:
+    async def parsed[T](self, paths: Sequence[str], parse: Callable[[bytes | None], T]) -> list[T | None]:
         """Return `parse` of each record, or of None for a missing one. Results are cached until the record changes.
 
         parse: as for `Transaction.parsed`. The two do not share results, because these lack a revision.

@@ -6,8 +6,6 @@ therefore never older than this node's applied state. As with the records themse
 shows that this state is current.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass

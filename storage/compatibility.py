@@ -4,8 +4,6 @@ Each predicate takes a feature level. Delete it, and the branch that it guards, 
 always true. A feature that is simply rejected at a lower level uses `FeatureLevel.require` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.storage.feature_level import FeatureLevel

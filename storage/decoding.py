@@ -1,7 +1,5 @@
 """Decoding of stored records and peer messages from msgpack, with errors for malformed input."""
 
-from __future__ import annotations
-
 from typing import Any, overload
 
 import msgspec

@@ -10,8 +10,6 @@ SP 800-38D, section 8.3). A repeat would reveal the authentication key. A key te
 before, at ENCRYPTIONS_PER_TERM_MAX at the latest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from cryptography.exceptions import InvalidTag

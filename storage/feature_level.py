@@ -4,8 +4,6 @@ The level is the format byte of the seal record. Every release checks that byte 
 snapshot and when the record arrives through the log, so a release that does not support the level refuses the data.
 """
 
-from __future__ import annotations
-
 import enum
 
 from holdfast.proto.errors import Corruption, FailedPrecondition

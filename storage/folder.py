@@ -8,8 +8,6 @@ It guards against three problems:
   once and synced before anything else, still identifies the directory.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

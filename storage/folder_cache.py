@@ -5,8 +5,6 @@ An apply records which children of a cached folder it touched, and the next list
 is written constantly is not scanned again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from bisect import bisect_left

@@ -7,8 +7,6 @@ A copy is transferred as one byte stream: its files concatenated in name order. 
 over the stream, so that it covers names, sizes and contents.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -7,8 +7,6 @@
 A transaction does not read a snapshot, so requests run under `checked`, and background jobs under `checked_job`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os.path
 import re

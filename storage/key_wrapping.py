@@ -16,8 +16,6 @@ Anyone can encrypt to a public key. So a recipient also checks the *origin*, a s
 cluster's first root key and that only clusters with this data have.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

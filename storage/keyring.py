@@ -15,8 +15,6 @@ neither it nor the cryptography library overwrites every copy, so a core dump or
 nodes with core dumps disabled, and with swap disabled or encrypted.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

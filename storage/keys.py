@@ -7,8 +7,6 @@
 A path's key is a prefix of the keys below it, so listing is a seek-and-skip scan.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Segments are length-prefixed, so none is a prefix of another, and one seek skips a child's whole subtree.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from holdfast.proto.errors import Corruption

@@ -5,8 +5,6 @@ Equal names under different parents therefore look different, and a moved segmen
 parent, equal names have equal ciphertext, which makes lookup possible; the threat model describes what that reveals.
 """
 
-from __future__ import annotations
-
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 

@@ -1,7 +1,5 @@
 """Batches that are kept in memory on top of the stored state, to see their effect without committing them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 path = ("cluster" | "shared" | "local") ("/" name)*
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ A precondition describes what the listing saw, and the check lists the range aga
 the current keys, and has the same result on every replica, after a restart or a snapshot, and in another cluster.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """A base class for structs that hold secrets. Their repr, as in a log or a traceback, shows only the class name."""
 
-from __future__ import annotations
-
 import msgspec
 
 

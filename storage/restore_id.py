@@ -5,8 +5,6 @@ Only the revision reaches a secondary, so that alone is the ID of a promoted clu
 See `core/recovery/restore/DESIGN.md`.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from holdfast.storage.batch import Put, Record

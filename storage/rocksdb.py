@@ -20,8 +20,6 @@ The cost is that startup also fails if the file system leaves a hole of zeros in
 rebuilt from its peers.
 """
 
-from __future__ import annotations
-
 import shutil
 import weakref
 from collections.abc import Iterator, Sequence

@@ -11,8 +11,6 @@ An installation renames `state` to `state.replaced`, and `state.receiving` to `s
 `state`, and `open` then restores the replaced one. `open` deletes all other siblings as orphans.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,11 +1,7 @@
 """Lets cached values share their equal parts, such as the policy names and metadata of all tokens of one role."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
-from typing import Any, TypeVarTuple
-
-Values = TypeVarTuple("Values")
+from typing import Any
 
 VALUES_MAX = 16_384
 """The number of values that are remembered. A full table starts again, so values that never repeat cannot keep it.
@@ -25,7 +21,7 @@ class SharedValues:
     def __init__(self) -> None:
         self._known: dict[Hashable, Any] = {}
 
-    def share(self, *values: *Values, kind: str = "") -> tuple[*Values]:
+    def share[*Values](self, *values: *Values, kind: str = "") -> tuple[*Values]:
         """Return the values, each replaced by an equal one that was given before. None may be modified afterwards.
 
         kind: dictionaries are shared only within a kind, so that modifying one by mistake cannot change another kind.

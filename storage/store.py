@@ -4,8 +4,6 @@
 unsynced writes to simulate a power loss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 

@@ -3,14 +3,12 @@
 A transaction serves one attempt at one request. After a conflict, the retry starts a new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage import compatibility, envelope, restore_id
@@ -34,8 +32,6 @@ from holdfast.storage.listing import Child
 from holdfast.storage.ranges import fingerprints
 from holdfast.storage.shared_values import SharedValues
 from holdfast.storage.view import View
-
-T = TypeVar("T")
 
 _COUNTED_AT_ONCE = 50
 _COMPARED_AT_ONCE = 100
@@ -186,7 +182,7 @@ class Transaction:
             self._listings.append(Precondition(key, 0 if record is None else record.revision))
         return record is not None
 
-    async def cached(
+    async def cached[T](
         self,
         name: Hashable,
         compute: Callable[[Transaction], Awaitable[T]],
@@ -229,7 +225,7 @@ class Transaction:
         value: T = kept.value
         return value
 
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T], *, bytes_max: int | None = None) -> T:
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T], *, bytes_max: int | None = None) -> T:
         """Return `parse` of the record at a path, or of None if it is missing. The result is cached like `cached`.
 
         parse: its attribute `cached_bytes`, if any, is the size of what the caller later adds to the result.
@@ -285,7 +281,7 @@ class Transaction:
         """Delete an unencrypted record (`cluster_key`), if it exists."""
         self._write(key, None)
 
-    async def read_uncached(self, at: Awaitable[T]) -> T:
+    async def read_uncached[T](self, at: Awaitable[T]) -> T:
         """Await a storage read that is left out of the cache's dependencies, because the caller repeats it on a cache
         hit.
 
@@ -296,7 +292,7 @@ class Transaction:
         self._looked_at |= self._read.keys() - before
         return found
 
-    async def unchecked(self, reading: Awaitable[T]) -> T:
+    async def unchecked[T](self, reading: Awaitable[T]) -> T:
         """Await `reading`, and if it succeeds, forget the reads that it made through this transaction.
 
         Those reads then do not become preconditions and are not checked by `unchanged`. If `reading` raises, its reads

@@ -1,10 +1,8 @@
 """A secrets engine's view of the request's transaction: its own subtree."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from holdfast.storage.paths import local_path
 
@@ -12,7 +10,6 @@ if TYPE_CHECKING:
     from holdfast.storage.feature_level import FeatureLevel
     from holdfast.storage.transaction import Transaction
 
-T = TypeVar("T")
 
 CACHED_BYTES_MAX = 1024
 """The maximum size of an engine record whose parsed value is cached, because thousands of them are cached."""
@@ -45,7 +42,7 @@ class View:
     def probe(self, path: str) -> Coroutine[Any, Any, bool]:
         return self._transaction.probe(f"{self._prefix}/{path}")
 
-    def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> Coroutine[Any, Any, T]:
+    def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> Coroutine[Any, Any, T]:
         return self._transaction.parsed(f"{self._prefix}/{path}", parse, bytes_max=CACHED_BYTES_MAX)
 
     def put(self, path: str, value: bytes) -> None:

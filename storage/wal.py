@@ -14,8 +14,6 @@ of damage pass that check and are rejected here:
 (https://github.com/facebook/rocksdb/wiki/Write-Ahead-Log-File-Format)
 """
 
-from __future__ import annotations
-
 import functools
 from pathlib import Path
 

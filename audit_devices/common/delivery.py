@@ -8,8 +8,6 @@ reconnecting, since the old connection may have lost them. A queued entry never 
 A batch that keeps failing while the receiver accepts another line is abandoned, and a new hash chain begins.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -4,8 +4,6 @@ The options come from the API, and a right in the API must not become access to 
 devices that this node never tested, so a device asks each time that it opens something.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Mapping
@@ -31,7 +29,7 @@ _EVERY_NAME = ("*",)
 _RESOLVE_TIMEOUT_S = 1.0
 """Below the two seconds for which a request waits for a device to open."""
 
-_Identity = tuple[int, int]
+type _Identity = tuple[int, int]
 
 _known_roots: dict[tuple[str, tuple[str, ...]], list[_Root]] = {}
 """Where each protected path was last seen to lead. Like the path's thread, this belongs to the process: while that

@@ -1,7 +1,5 @@
 """A stand-in for an audit device type, for a rehearsal: it validates options, but opens nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.core.plugin.internal.audit_device import AuditDeviceType, AuditSink, Chain

@@ -1,7 +1,5 @@
 """Recognizes an audit log by its content, so that a device never appends to, truncates or deletes another file."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Parses the options that the network audit devices share."""
 
-from __future__ import annotations
-
 import ssl
 from functools import partial
 from pathlib import Path

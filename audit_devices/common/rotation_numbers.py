@@ -1,7 +1,5 @@
 """Numbers the rotated files of one log. A reused name would replace an older file in the operator's archive."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

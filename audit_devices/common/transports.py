@@ -1,7 +1,5 @@
 """The stream and datagram transports of the `socket` and `syslog` audit devices."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Finds and destroys secret IDs for the removal of the person who generated them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from holdfast.auth.approle.records import load_role, load_secret_id, remove, secret_ids_of

@@ -7,8 +7,6 @@ The user lockout is off unless the mount configures it, because the role ID, whi
 role's machines out. As in Vault, only a wrong secret ID for an existing role counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import NamedTuple
 

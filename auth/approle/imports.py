@@ -1,7 +1,5 @@
 """`import/secret-ids/<role>`: stores the secret IDs of a Vault snapshot, which has only their HMACs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the role or the secret ID that a record belongs to (`records.py`)."""
 
-from __future__ import annotations
-
 import re
 
 from holdfast.auth.approle.records import SecretId

@@ -14,8 +14,6 @@ The secret IDs of roles with `local_secret_ids` have the same paths in the mount
 <hash> is HMAC-SHA-256 keyed with the salt, so storage keys reveal no role ID or secret ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from typing import Annotated, Any

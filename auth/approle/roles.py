@@ -1,7 +1,5 @@
 """The AppRole paths `role`, `role/<name>` and `role/<name>/role-id`, and one path for each role parameter."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Mapping, Sequence

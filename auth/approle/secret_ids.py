@@ -1,7 +1,5 @@
 """The paths that generate secret IDs, and look them up or destroy them by value or by accessor."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from uuid import UUID
 

@@ -3,8 +3,6 @@
 They are already unusable, but machines that get a new secret ID at every start leave millions behind.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from holdfast.auth.approle.records import Role, load_secret_id, remove

@@ -3,8 +3,6 @@
 Without an endpoint or a key, the SDK's default endpoint or credential chain is used.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable, Mapping

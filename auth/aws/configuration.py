@@ -2,8 +2,6 @@
 cross-account roles.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass

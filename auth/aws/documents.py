@@ -1,7 +1,5 @@
 """Verifies EC2 instance identity documents."""
 
-from __future__ import annotations
-
 import functools
 import json
 import re

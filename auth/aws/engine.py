@@ -5,8 +5,6 @@ roles/<name>                                    a role (`Role`)
 instances/<id>                                  the identity access list (`instances.py`)
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any

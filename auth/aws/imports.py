@@ -1,7 +1,5 @@
 """`import/`: stores the identity access list and the role tag deny list of a Vault snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

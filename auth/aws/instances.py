@@ -6,8 +6,6 @@ present.
 instances/<id>   `Seen`, at `identity-accesslist/<id>`
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Parses the ARNs of IAM principals and matches them against a role's patterns."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

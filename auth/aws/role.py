@@ -1,7 +1,5 @@
 """The role of the `aws` auth method: its constraints on principals and instances. The parameters are Vault's."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Looks up the full ARN of an assumed role. A role's name and path never change, so IAM is asked once per unique ID."""
 
-from __future__ import annotations
-
 from holdfast.auth.aws import api, configuration, principals
 from holdfast.core.plugin import HandlerContext, StorageView
 

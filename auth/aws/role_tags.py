@@ -6,8 +6,6 @@ allow privilege escalation.
 denied/<hash>   a revoked tag, at `roletag-denylist`
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

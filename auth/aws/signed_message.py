@@ -1,7 +1,5 @@
 """Parses PKCS#7 signed data (CMS, RFC 5652) with embedded content. AWS encodes it in BER with indefinite lengths."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

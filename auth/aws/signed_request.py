@@ -5,8 +5,6 @@ The request must ask for nothing else and must be signed for this server. It is 
 or to the STS endpoint of a region.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence

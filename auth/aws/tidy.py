@@ -3,8 +3,6 @@
 Entries of the role tag deny list never expire, so its paths exist only for Vault's clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

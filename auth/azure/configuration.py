@@ -1,7 +1,5 @@
 """The configuration of the `azure` auth method, and the rotation of its client secret."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from datetime import datetime, timedelta

@@ -9,8 +9,6 @@ tenant         the ID of a tenant that is configured by its domain name (`tenant
 roles/<name>   the accepted identities and the token parameters
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Annotated, Any

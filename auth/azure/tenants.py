@@ -3,8 +3,6 @@
 The result is kept until the configuration is written, so a domain that moves to another tenant admits nobody there.
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -1,7 +1,5 @@
 """Checks a client certificate's chain, names and extensions against a role."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime

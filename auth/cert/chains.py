@@ -5,8 +5,6 @@ policies, several forms of name constraint, and encodings that are not strict DE
 `_PathBuilder` verifies the chains that have one.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from contextlib import suppress

@@ -6,8 +6,6 @@ unverified/<name>  a fetched CRL that may not replace it, in DER (`unverified_cr
 dropped/<name>     the hexadecimal serial numbers that only earlier unverified CRLs listed, separated by spaces
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any

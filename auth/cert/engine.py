@@ -5,8 +5,6 @@ roles/<name>      a role (`bindings.Role`), at `certs/<name>`
 crls/, revoked/   CRLs (`crls.py`)
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import hashlib

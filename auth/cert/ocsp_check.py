@@ -1,7 +1,5 @@
 """Checks a certificate chain at a role's OCSP servers, and decides what a missing response means."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Both must be signed by the certificate's CA or, for OCSP, by a delegated responder.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ that it dropped are kept too, and apply wherever it is not proven genuine. A for
 Earlier releases neither read nor delete these records, so a newer stored CRL supersedes them.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """The parameter that selects which of a login's metadata is copied to its entity alias."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, ClassVar
 

@@ -1,7 +1,5 @@
 """Which names from a signed credential can become entity aliases."""
 
-from __future__ import annotations
-
 import unicodedata
 
 

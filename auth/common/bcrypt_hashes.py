@@ -1,7 +1,5 @@
 """Verifies the bcrypt password hashes of a snapshot import or of `password_hash`. Holdfast never creates one."""
 
-from __future__ import annotations
-
 import bcrypt
 
 PATTERN = r"\$2[aby]\$(0[4-9]|1[0-4])\$[./A-Za-z0-9]{21}[.Oeu][./A-Za-z0-9]{31}"

@@ -4,8 +4,6 @@ Redirects are followed only on request, within one origin, and the node's outbou
 it through `HandlerContext.compute`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

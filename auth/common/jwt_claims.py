@@ -1,7 +1,5 @@
 """Validates a JWT's claims against a role, and extracts the user, groups and metadata."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime

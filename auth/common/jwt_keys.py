@@ -4,8 +4,6 @@ Fetched keys are stored in the mount. A login refetches them when they are stale
 rate that `SharedFetch` allows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Pure functions that read an account's names and login status from the attributes of its directory entry."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime

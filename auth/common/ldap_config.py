@@ -1,7 +1,5 @@
 """Writes and reads the configuration of an LDAP server, for the `ldap` and `kerberos` auth methods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

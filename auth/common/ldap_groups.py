@@ -1,7 +1,5 @@
 """Finds an LDAP user's groups, with a search filter or from Active Directory's tokenGroups. These functions block."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

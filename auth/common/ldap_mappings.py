@@ -1,7 +1,5 @@
 """The policy mappings of LDAP users and groups, whose names may contain "/" and may be case-sensitive."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial

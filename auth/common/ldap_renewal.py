@@ -1,7 +1,5 @@
 """Checks an LDAP account at login and token renewal, for the `ldap` and `kerberos` auth methods."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.auth.common.ldap_search import Directory, Person, look_up

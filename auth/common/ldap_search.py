@@ -1,7 +1,5 @@
 """Authenticates and looks up LDAP users, over one TLS connection with timeouts. These functions block."""
 
-from __future__ import annotations
-
 import importlib
 import re
 from collections.abc import Mapping, Sequence

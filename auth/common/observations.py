@@ -6,8 +6,6 @@ the login succeeds. The copy applies until the replicated record changes.
 observed/<path>   in local storage: the revisions that the copy replaces, a line feed, and the record
 """
 
-from __future__ import annotations
-
 from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.internal.replicas import lacks_primary, version_of
 from holdfast.core.plugin.local_storage import local_storage

@@ -7,8 +7,6 @@ higher because any unauthenticated client can make a node compute a hash. Raisin
 password is rehashed at its next login.
 """
 
-from __future__ import annotations
-
 import hmac
 import unicodedata
 

@@ -4,8 +4,6 @@ users/<name>, groups/<name>   an `Entry`
 deleted-users/<name>          the last `Deletion` of a user's mapping, from feature level 8
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,10 +1,8 @@
 """Named records of an auth method, such as roles and users, with the paths that list, read, write and delete them."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -31,9 +29,8 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 NAME_BYTES_MAX = 256
 
-T = TypeVar("T", bound=msgspec.Struct)
 
-RecordWithWarnings = tuple[T, Sequence[str]]
+type RecordWithWarnings[T: msgspec.Struct] = tuple[T, Sequence[str]]
 """A record, and the warnings for the response."""
 
 

@@ -1,7 +1,5 @@
 """Rejected logins: the node logs the reason, and the client gets a generic error."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 from holdfast.core.plugin import (

@@ -3,12 +3,10 @@
 roles/<name>   a role: a subclass of `AnyRole`
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -52,8 +50,6 @@ def deprecated_fields(aliases: Mapping[str, str]) -> dict[str, Field]:
 
 
 _TOKEN_MEMBERS: Mapping[str, Field] = {**TOKEN_FIELDS, **deprecated_fields(_OLDER)}
-
-T = TypeVar("T", bound="AnyRole")
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -101,7 +97,7 @@ class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
         return ()
 
 
-class Roles(Records[T]):
+class Roles[T: AnyRole](Records[T]):
     """The roles of one auth method.
 
     kind: the role's Struct. fields: its parameters, besides the token parameters and those that `kind` declares

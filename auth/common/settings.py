@@ -1,7 +1,5 @@
 """An auth method's configuration: one record at one path."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 

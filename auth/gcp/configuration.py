@@ -1,7 +1,5 @@
 """The configuration of the `gcp` auth method, and the rotation of its service account key."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Mapping

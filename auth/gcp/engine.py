@@ -10,8 +10,6 @@ ids/<email>      a service account's unique ID, learned from a JWT that Google s
 roles/<name>     the accepted accounts or instances, and the token parameters
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -8,10 +8,7 @@ looked-up/<kind>              an empty record: a lookup of an instance, or of a 
 looked-up-in/<kind>/<scope>   the same for a project, or for an account, whose JWT need not name its project
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
 from urllib.parse import quote
 
 from holdfast.auth.common import observations
@@ -24,8 +21,6 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import NotAttempted, Rejected, Unreachable
-
-T = TypeVar("T")
 
 ACCOUNT_ID = ":account_id"
 """The key under which a login stores the account's unique ID (in `Login.known`), since an address can be reused."""
@@ -98,7 +93,9 @@ class Lookups:
 
         return await self._run("account", project or name, look_up, is_required=is_required)
 
-    async def _run(self, kind: str, scope: str, look_up: Callable[[], Awaitable[T]], *, is_required: bool) -> T | None:
+    async def _run[T](
+        self, kind: str, scope: str, look_up: Callable[[], Awaitable[T]], *, is_required: bool
+    ) -> T | None:
         without_access = Fallback("config", f"logins and renewals do not check that the {kind} still exists")
         without_permission = Fallback("config", f"{without_access.effect} ({scope})")
         try:

@@ -1,7 +1,5 @@
 """Looks up instances, service accounts and projects in Google's APIs. These functions block."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

@@ -5,8 +5,6 @@ config/bearer   the roles that accept such tokens (`BearerConfig`)
 The client names no role and keeps no token, so each of its requests is a login that issues a short-lived batch token.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ A pending login is carried in the `state` parameter, encrypted with a key of the
 nothing in storage, and any node can start or complete a login. The core records completed logins (`Login.single_use`).
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json
@@ -40,7 +38,7 @@ _POST = "client_secret_post"
 _GRANT_ERRORS = ("invalid_grant", "authorization_pending", "slow_down", "access_denied", "expired_token")
 """The OAuth errors that concern a login, and not the client's credentials."""
 
-_Pairs = tuple[tuple[str, str], ...]
+type _Pairs = tuple[tuple[str, str], ...]
 
 BEGIN: Mapping[str, Field] = {
     "role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE),

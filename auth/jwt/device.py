@@ -3,8 +3,6 @@
 As in `browser.py`, the pending login is carried in the encrypted `state` parameter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -9,8 +9,6 @@ roles/<name>   a role (`claims.Role`)
 A rejected client gets a generic error. `explain/<role>` gives the reason to callers whose policies allow it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 posted/<nonce>   a verified ID token
 """
 
-from __future__ import annotations
-
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.jwt.browser import State
 from holdfast.core.plugin import HandlerContext, Redacted, StorageView

@@ -3,8 +3,6 @@
 Requests go only to Microsoft's and Google's APIs, to the token's issuer, and to the token URL in the configured key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Annotated, Any, NamedTuple

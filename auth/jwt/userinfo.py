@@ -1,7 +1,5 @@
 """Completes an ID token's claims from the provider's UserInfo endpoint (OIDC Core 1.0, 5.3)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

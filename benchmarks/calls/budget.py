@@ -1,7 +1,5 @@
 """The budget for the Python calls of common requests, which shows growth that the noise of CPU time would hide."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median

@@ -1,7 +1,5 @@
 """`holdfast-bench calls`: prints the Python calls of common requests, or checks their budget."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.benchmarks.calls import budget

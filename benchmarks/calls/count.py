@@ -1,7 +1,5 @@
 """Counts the Python calls of common requests in all threads of all nodes, on a small cluster of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -4,8 +4,6 @@ SIGUSR1 starts counting and SIGUSR2 stops it. Each is acknowledged by writing th
 This file is run by path, also with older commits, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import runpy

@@ -1,7 +1,5 @@
 """A started Holdfast or Vault cluster that is set up and measured through Vault's HTTP API only."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import time

@@ -1,7 +1,5 @@
 """`holdfast-bench fleet`: loads a fleet into each server, then runs the workloads in alternating rounds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack

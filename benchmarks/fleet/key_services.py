@@ -3,8 +3,6 @@
 `cryptography` is imported late, because the benchmarks of a remote server run without it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

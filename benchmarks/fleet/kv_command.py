@@ -1,7 +1,5 @@
 """Runs the command `kv get` against a cluster, and measures the CPU time of the whole command."""
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

@@ -1,7 +1,5 @@
 """The parts of `holdfast-bench fleet`. Each is one run, whose workloads share the loaded clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

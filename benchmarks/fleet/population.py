@@ -1,7 +1,5 @@
 """The data of a fleet: applications with a policy, a JWT role and secrets, and instances with a token and an entity."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import math

@@ -1,7 +1,5 @@
 """Formats a fleet run as a section of the measurements file."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The workloads of `holdfast-bench fleet`. They use HTTP/1.1 and the leader, unless their summary says otherwise."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """The cases of the isolation benchmark. Each gets a new cluster, and returns its rows of the report."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Open-loop HTTP/1.1 clients with timeouts and retries. As in real clients, a timeout closes the connection."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """`holdfast-bench isolation`: runs each case on each server, and prints one table."""
 
-from __future__ import annotations
-
 import gc
 import resource
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A mock of Kubernetes' TokenReview API on loopback, and an auth mount that uses it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """`holdfast-bench publish`: measures the sections one after the other, and publishes each as soon as it ends."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Sequence

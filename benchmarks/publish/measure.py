@@ -1,7 +1,5 @@
 """Runs the command of one section in a child process, so that no failure or leftover state affects the next."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

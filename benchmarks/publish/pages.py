@@ -1,7 +1,5 @@
 """Generates every published figure from the saved results: both benchmark pages, the plot, and parts of two pages."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

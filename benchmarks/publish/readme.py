@@ -1,7 +1,5 @@
 """The README's paragraphs on performance: the headline figures, and where Vault wins."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The raw result of a section, as it is stored in the repository. The pages are generated from these files."""
 
-from __future__ import annotations
-
 import gzip
 from dataclasses import dataclass
 from pathlib import Path

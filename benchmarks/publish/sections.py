@@ -1,7 +1,5 @@
 """The table of published benchmarks, in the order in which they run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.benchmarks.fleet.parts import PARTS

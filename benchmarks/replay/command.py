@@ -1,7 +1,5 @@
 """`holdfast-bench replay`: runs `holdfast migrate replay` with a generated log against a new local cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

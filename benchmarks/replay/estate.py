@@ -1,7 +1,5 @@
 """Generates an imported cluster, and the audit log that Vault 1.21 would have written for its clients."""
 
-from __future__ import annotations
-
 import hmac
 import json
 import random

@@ -1,7 +1,5 @@
 """Extracts an older commit of this project and runs it with the packages of the current virtual environment."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

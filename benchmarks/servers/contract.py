@@ -1,7 +1,5 @@
 """The interface between workloads and the servers under test."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol

@@ -1,7 +1,5 @@
 """The setup of every server: a policy, a non-root token, an AppRole role and a userpass user."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from secrets import token_urlsafe
 

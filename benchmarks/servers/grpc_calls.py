@@ -1,7 +1,5 @@
 """Builds encoded requests for Holdfast's gRPC API."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

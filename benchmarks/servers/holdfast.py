@@ -3,8 +3,6 @@
 A started cluster has an audit log on every node.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import time

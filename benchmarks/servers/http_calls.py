@@ -1,7 +1,5 @@
 """Builds encoded requests for Vault's HTTP API: KV version 2 at `secret/`, and logins."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Distance between a started cluster's nodes, through the TCP relay of the chaos harness."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Installs the secrets engine of tests/plugins as a binary plugin, in Holdfast and in Vault alike."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The values of `--server`: which server to start or to connect to."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

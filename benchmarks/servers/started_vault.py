@@ -1,7 +1,5 @@
 """HashiCorp Vault, started from the `vault` command: nodes with integrated storage, TLS and a file audit device."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

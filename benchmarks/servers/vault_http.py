@@ -1,7 +1,5 @@
 """A running server that implements Vault's HTTP API."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import time

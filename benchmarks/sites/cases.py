@@ -1,7 +1,5 @@
 """The cases of the sites benchmark. They share a cluster, and each returns its rows of the report."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

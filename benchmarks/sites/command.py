@@ -1,7 +1,5 @@
 """`holdfast-bench sites`: runs the cases on one server after the other, and prints one table."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A loaded fleet on five nodes: two in the leader's site, two in a second site and one in a third."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 

@@ -1,7 +1,5 @@
 """`holdfast-bench vault-snapshot`: runs `holdfast migrate vault-snapshot` against a new local cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import hashlib

@@ -1,7 +1,5 @@
 """Fills a real Vault by restoring its own snapshot with generated records added, which is far faster than its API."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import string

@@ -1,7 +1,5 @@
 """Generates the records that Vault 1.21 stores for KV secrets and service tokens, with the same fields and sizes."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

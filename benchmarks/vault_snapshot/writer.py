@@ -1,7 +1,5 @@
 """Writes files in the format of Vault's Raft snapshots, for the benchmark and for tests of damaged input."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

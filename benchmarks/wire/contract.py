@@ -1,7 +1,5 @@
 """The protocol-independent connection interface of the load generator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """An HTTP/1.1 client for the load generator: keep-alive connections with one request at a time."""
 
-from __future__ import annotations
-
 import ssl
 
 from holdfast.benchmarks.wire.contract import Call, ConnectionLost, WireResponse

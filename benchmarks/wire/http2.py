@@ -4,8 +4,6 @@ Three things keep its CPU cost low. Request header blocks are compressed once an
 disabled, so identical response header blocks are decoded only once. Windows are large enough that flow control is rare.
 """
 
-from __future__ import annotations
-
 import ssl
 import struct
 from dataclasses import dataclass, field

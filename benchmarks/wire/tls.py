@@ -1,7 +1,5 @@
 """A non-blocking byte stream with optional TLS. Reads and writes also advance an unfinished handshake."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from pathlib import Path

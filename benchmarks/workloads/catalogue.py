@@ -1,7 +1,5 @@
 """Every workload by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

@@ -1,7 +1,5 @@
 """The interface between a comparison and its workloads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass

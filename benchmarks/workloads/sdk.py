@@ -1,7 +1,5 @@
 """Read workloads that use the Python SDK, as applications do."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The effect of a login storm on other clients: the same steady reads with and without a storm."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import threading

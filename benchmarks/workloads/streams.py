@@ -1,7 +1,5 @@
 """Workloads that consist of independent, pre-encoded requests."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Measures how quickly a change to a secret reaches many watchers."""
 
-from __future__ import annotations
-
 import select
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Checks the shipped alert rules against the outages that clients experienced."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import dropwhile, groupby

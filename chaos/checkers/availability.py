@@ -1,7 +1,5 @@
 """Checks that service continues during a fault, or that writes are rejected while they must be."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

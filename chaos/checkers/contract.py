@@ -1,7 +1,5 @@
 """The interfaces of checkers and measures: pure functions of the history and the evidence collected after the run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Checks the state after a run: replicas, files, exit codes and audit logs."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence

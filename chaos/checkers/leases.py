@@ -9,8 +9,6 @@ The workload records these operations, with the lease's name as the key:
 `probe`: the value says whether the leased credential still works.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

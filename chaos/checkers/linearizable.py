@@ -3,8 +3,6 @@
 Keys are independent, so each is checked separately (locality: Herlihy and Wing 1990, theorem 1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

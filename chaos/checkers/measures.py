@@ -1,7 +1,5 @@
 """The figures in a chaos run's report: outage length, time to seal, error counts and latencies."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

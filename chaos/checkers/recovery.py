@@ -1,7 +1,5 @@
 """Measures how long a cluster takes to serve again after its faults."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.chaos.checkers.availability import WRITES

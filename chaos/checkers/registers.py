@@ -1,7 +1,5 @@
 """Extracts the operations on each KV v2 register from a history."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Checks the replication guarantees across a failover, for the ReplicatedWrites workload."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

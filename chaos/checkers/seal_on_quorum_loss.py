@@ -1,7 +1,5 @@
 """Checks that nodes seal in time after losing quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Checks that readiness and the failure tolerance agree with what clients experienced."""
 
-from __future__ import annotations
-
 import enum
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence

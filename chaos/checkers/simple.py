@@ -1,7 +1,5 @@
 """Checkers that scan the history directly. They are independent, so that a bug in one does not affect all."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

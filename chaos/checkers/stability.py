@@ -1,7 +1,5 @@
 """Checks that a fault causes neither a leader election nor a sealed node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The default checkers, used by nearly every scenario."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.contract import Checker
 from holdfast.chaos.checkers.final_state import NothingReadable, NoUnexpectedEnd, Recovers, ReplicasAgree
 from holdfast.chaos.checkers.linearizable import Linearizable

@@ -8,8 +8,6 @@ Without versions the problem is NP-complete (Gibbons and Korach 1997); `tests/su
 implements that search.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Iterable, Sequence

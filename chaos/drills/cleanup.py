@@ -3,8 +3,6 @@
 It runs by path in isolated mode, so it may import only the standard library.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

@@ -1,7 +1,5 @@
 """The `holdfast` command in a drill: the normal CLI, restricted to the drill's nodes, with each command timed."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Data types for drills: incidents, runbook steps, and observations of the operators and the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs one drill: creates a cluster, stages an incident, lets operators resolve it, and removes everything."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

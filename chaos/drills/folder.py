@@ -4,8 +4,6 @@ The environment points only at the drill's cluster. It has its own addresses, CA
 `holdfast login`, and a `holdfast` command that rejects every other node (`command.py`).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The incidents available as drills. They use the faults of the chaos harness."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.chaos.drills.contract import NOTICED, SERVED, DrillObservation, DrillSettings, Incident, Step

@@ -1,7 +1,5 @@
 """The program that `holdfast operator drill` runs. It has no access to any other cluster."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Tracks when operators reach each step, and renders the drill's report. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any

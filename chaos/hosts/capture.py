@@ -7,8 +7,6 @@ acknowledges the first line on standard input once it is listening, and exits at
 already see all traffic, so they use `Capture` directly.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

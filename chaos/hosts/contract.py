@@ -1,7 +1,5 @@
 """The host interface: where nodes run, and the links between them. Contains only data types and protocols."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

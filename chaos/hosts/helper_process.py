@@ -1,7 +1,5 @@
 """A helper process that reads the network state line by line and acknowledges each line once it is applied."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

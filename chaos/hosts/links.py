@@ -4,8 +4,6 @@ Each fault contributes its own state until it is healed. The effective state is 
 healing one fault never heals another.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterable, Mapping

@@ -3,8 +3,6 @@
 Works only inside the sandbox, whose mounts and namespaces are destroyed when the run ends.
 """
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ process that owns the socket, so it can cut, delay or throttle each node-to-node
 relays TCP, it cannot drop or reorder packets, and a cut link stalls data instead of discarding it.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

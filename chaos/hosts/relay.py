@@ -5,8 +5,6 @@ a cut link stalls; a new connection over that link is accepted but gets no respo
 Relayed data is also captured in FILE. The relay exits at end of input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -11,8 +11,6 @@ reason is written to stderr).
 Imports only the standard library, because only a single-threaded process can create a user namespace.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

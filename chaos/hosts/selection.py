@@ -1,7 +1,5 @@
 """Selects the first host that is available on this machine and has the capabilities that a scenario needs."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable
 from pathlib import Path

@@ -5,8 +5,6 @@ and writes raw Ethernet frames (AF_PACKET), identifies each endpoint by its conf
 frame according to the state of its link. Received frames are also captured in FILE. The switch exits at end of input.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Runs and detects the system tools that hosts and faults use."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Checksum and segmentation offloads are disabled on all interfaces, because the s
 appear on the wire.
 """
 
-from __future__ import annotations
-
 import array
 import fcntl
 import socket

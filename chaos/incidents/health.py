@@ -4,8 +4,6 @@ One check repeatedly reads a canary secret from the applications' network, on a 
 scrapes every node's metrics. A failed check records an alarm and its reason in the history.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from typing import Any

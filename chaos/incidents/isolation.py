@@ -5,8 +5,6 @@ stands for that update: it allows the nodes' network, where the administrators w
 DNS changes affect the applications' lookups of nodes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

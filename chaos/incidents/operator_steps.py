@@ -1,7 +1,5 @@
 """Operator steps for incident scenarios, and measures of them. Steps never record unseal key shares."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

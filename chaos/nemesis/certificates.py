@@ -1,7 +1,5 @@
 """Certificate expiry: a node gets a certificate that expires in seconds and is renewed in time or too late."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

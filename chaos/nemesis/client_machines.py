@@ -1,7 +1,5 @@
 """A client on a separate machine that is suspended while a write is in flight."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import select

@@ -4,8 +4,6 @@ These faults use a library that is preloaded into each node (`clock_shim.c`), so
 `prepare_clocks`.
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 from pathlib import Path

@@ -1,16 +1,12 @@
 """The interface of the faults that chaos scenarios inject and heal."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Concatenate, ParamSpec
+from typing import Any, Concatenate
 
 from holdfast.chaos.world import World
-
-P = ParamSpec("P")
 
 
 def nothing() -> None:
@@ -46,7 +42,7 @@ class Fault:
     needs: frozenset[str] = frozenset()
 
 
-def fault(name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], Injection]], Callable[P, Fault]]:
+def fault[**P](name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], Injection]], Callable[P, Fault]]:
     """Turn an injection function into a `Fault` factory that scenarios call without the `world` argument.
 
     `name` is a format string over the function's arguments.

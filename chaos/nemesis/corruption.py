@@ -4,8 +4,6 @@ In RocksDB, *.log files are the write-ahead log and *.sst files hold the data. T
 `journal` (the Raft log) or `state`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The driver for `disk_shim.c`: configures the shim and rolls back a node's unsynced writes."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct

@@ -4,8 +4,6 @@ These faults use a library that is preloaded into each node (`disk_shim.c` docum
 setup must include `prepare_disks`. Only the node's data directory is affected.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -4,8 +4,6 @@ On hosts with private mounts, each node resolves names through its own /etc/host
 not established connections. Nodes must be advertised by name (the host's `names=True`), or no lookup happens.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack

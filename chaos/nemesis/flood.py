@@ -1,7 +1,5 @@
 """A flood of expensive unauthenticated requests, on every protocol, at the nodes under test."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import threading

@@ -1,7 +1,5 @@
 """Membership faults: leadership transfers, and members that are added, replaced, lag, are rolled back or are cloned."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Network faults: partitions, degraded links and flapping links."""
 
-from __future__ import annotations
-
 import threading
 
 from holdfast.chaos.hosts.contract import Capability, Link, LinkImpairment

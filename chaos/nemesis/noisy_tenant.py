@@ -1,7 +1,5 @@
 """A tenant with a valid token that asks for far more RSA keys than the nodes under test can generate."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

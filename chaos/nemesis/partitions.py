@@ -1,7 +1,5 @@
 """Pure functions that compute which one-way links a partition cuts."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Sequence
 

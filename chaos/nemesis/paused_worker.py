@@ -3,8 +3,6 @@
 Clients that connect during a pause reach another worker, so a workload alone rarely tests this.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Builds and preloads the harness's C shims, which are controlled through a memory-mapped file."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Process faults: kill, permanent loss, pause, CPU starvation and rolling restart."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Iterator, Sequence

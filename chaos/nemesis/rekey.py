@@ -1,7 +1,5 @@
 """Operator key changes during faults: rekey and key rotation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

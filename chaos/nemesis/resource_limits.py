@@ -1,7 +1,5 @@
 """Resource exhaustion: lowers a running node's file descriptor or memory limit with prlimit."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Kubernetes API. All serve HTTPS with certificates from the cluster's CA. A scena
     Scenario(..., setup=[PROVIDER.setup], timeline=[at(1, do("add", PROVIDER.add)), at(5, PROVIDER.gone())])
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Faults of sites: distance, and those of a cluster that replicates to a second one (`World.second_cluster`)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Fault targets: keywords such as "leader", resolved to node ids at injection time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.chaos.nemesis.contract import FaultError

@@ -1,7 +1,5 @@
 """Trials of the reported failure tolerance: impair some nodes, kill as many more as it allows, and try the service."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import Literal

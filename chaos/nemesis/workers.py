@@ -1,7 +1,5 @@
 """Faults of a node's worker processes. The scenario must configure `workers`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Scenarios in which a server that some mounts depend on fails."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from holdfast.chaos.checkers.availability import NoFailedRequest, ServesThrough

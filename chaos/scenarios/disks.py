@@ -1,7 +1,5 @@
 """Disk scenarios: full, slow and failing disks, power loss and corruption."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.availability import AvoidsSlowDisk, RejectsWrites, ServesThrough
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.corruption import flipped_bits, restore_damaged

@@ -3,8 +3,6 @@
 The staged rule reports which clients it would block. An operator promotes it anyway, to exercise the other mitigations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The Tesla incident without mitigations: rules and DNS change unstaged, and no alarm precedes the outage."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.contract import Measure
 from holdfast.chaos.checkers.measures import Figure
 from holdfast.chaos.incident_timeline import Incident, TimelineEntry, first_rejected, first_served, healed, step

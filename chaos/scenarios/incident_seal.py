@@ -4,8 +4,6 @@ Operator response times are fixed by the scenario. The run measures the nodes' b
 steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

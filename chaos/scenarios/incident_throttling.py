@@ -4,8 +4,6 @@ A two-core machine cannot serve 10,000 reads per minute at 60 times real speed, 
 scaled down. As in the original, demand at startup is many times the limit.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

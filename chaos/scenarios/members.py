@@ -1,7 +1,5 @@
 """Membership scenarios: members that are replaced, cloned, lagging, or lost with their whole site."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.availability import ServesThrough
 from holdfast.chaos.checkers.final_state import NothingReadable, NoUnexpectedEnd
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations

@@ -1,7 +1,5 @@
 """Network scenarios: symmetric and asymmetric partitions, degraded links and DNS faults."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.availability import ServesThrough
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.checkers.stability import NoSeal

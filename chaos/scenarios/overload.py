@@ -1,7 +1,5 @@
 """Overload scenarios: load from unauthenticated clients, and from one tenant."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.availability import NoFailedRequest, ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited
 from holdfast.chaos.checkers.stability import NoElection, NoSeal

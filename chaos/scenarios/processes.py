@@ -1,7 +1,5 @@
 """Process scenarios: kills, pauses, restarts, resource exhaustion and clock skew."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.availability import ServesThrough
 from holdfast.chaos.checkers.simple import NothingDestroyed, RevokedStaysRevoked
 from holdfast.chaos.checkers.standard import safe

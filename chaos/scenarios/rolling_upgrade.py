@@ -5,8 +5,6 @@ Only `Applications` must see no failure. The other clients are pinned to one nod
 it is stopped or sealed, or knows no leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Security scenarios: keys, certificates, tokens, leases and audit during node failures."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.availability import ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited
 from holdfast.chaos.checkers.leases import LeasesKeepTime

@@ -1,7 +1,5 @@
 """Scenarios for the failure tolerance and the alert rules. The runner adds the checkers of readiness and alerts."""
 
-from __future__ import annotations
-
 from holdfast.chaos.checkers.signals import ToleranceHolds
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.hosts.contract import Capability

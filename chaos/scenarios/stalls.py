@@ -1,7 +1,5 @@
 """Stalls and wrong clocks that outlast the default grace period. No node may seal, and no operator acts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from holdfast.chaos.checkers.stability import NoSeal

@@ -1,7 +1,5 @@
 """Scenarios with worker processes."""
 
-from __future__ import annotations
-
 import itertools
 
 from holdfast.chaos.checkers.availability import NoFailedRequest, ServesThrough

@@ -3,8 +3,6 @@
 Unlike the clients of the other workloads, they are not pinned to a node, so they can be expected to see no failure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

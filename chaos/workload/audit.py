@@ -1,7 +1,5 @@
 """The audit workload: each write has a unique path, and every acknowledged write must appear in an audit log."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass

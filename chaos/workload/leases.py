@@ -4,8 +4,6 @@ Each leased credential is probed: it must work until its lease expires, and must
 secrets engine comes from the conformance kit; the scenario's `node_config` loads it (PLUGIN).
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import threading

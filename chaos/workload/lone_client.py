@@ -5,8 +5,6 @@ memory-mapped file with the number of seconds for which the machine was suspende
 excludes that time and CLOCK_BOOTTIME includes it.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import struct

@@ -1,7 +1,5 @@
 """The pod login workload: clients log in at Kubernetes mounts on every node, without retries."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Helpers for workload clients, which record each request and its outcome in the history."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 from typing import Any, Literal

@@ -5,8 +5,6 @@ unique marker. A client sends each request to one node without retries, so that 
 node. It switches nodes periodically and after a failed request.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ replication progress. Every write that the primary reported as replicated must s
 rotated throughout, in whichever cluster is a primary.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

@@ -1,7 +1,5 @@
 """The retention workload: objects that must outlast the run, and that a fast clock would remove."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field
 from functools import partial

@@ -8,8 +8,6 @@ patient: uses the features of `holdfast.client`: backoff that honours the server
     per-machine cache that coalesces concurrent reads of the same secret.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 No node may accept a token after its revocation was acknowledged.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Requests and commands run in the background. Their results, a changed secret, a 
 event, and only the loop changes the state.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -18,7 +16,7 @@ from concurrent.futures import Future, wait
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from holdfast.client.agent import background, files
 from holdfast.client.agent.blocks import invalid_configuration
@@ -49,7 +47,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("holdfast.agent")
 
-T = TypeVar("T")
 
 WAIT_S_MAX = 60.0
 """The maximum retry backoff, and the longest the loop sleeps before it checks the clock, in seconds."""
@@ -265,7 +262,7 @@ class Agent:
         finally:
             self._interruptible = False
 
-    def _wait_for(self, step: Callable[[], T]) -> T:
+    def _wait_for[T](self, step: Callable[[], T]) -> T:
         """Run a step that may stall, such as a file write. Meanwhile, keep the token and the leases alive."""
         overdue_s = self._clock() + OVERDUE_S
         result = background.start(step, lambda: None)

@@ -1,7 +1,5 @@
 """Runs slow work beside the main loop. An executor would delay the exit until a hanging request ends."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future

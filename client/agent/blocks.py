@@ -1,7 +1,5 @@
 """Reads settings from an HCL or JSON configuration, collecting all errors and warnings. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """The result of `pkiCert`: a newly issued certificate, or a valid one from the template's destination."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re

@@ -1,7 +1,5 @@
 """Wakes the main loop of the agent or of `holdfast run` from other threads and from signal handlers."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import threading

@@ -1,7 +1,5 @@
 """The login data of the `azure` and `gcp` auto-auth methods, from the machine's metadata service or its credentials."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

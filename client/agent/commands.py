@@ -1,7 +1,5 @@
 """Runs the templates' commands beside the main loop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from functools import partial

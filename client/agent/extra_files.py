@@ -1,7 +1,5 @@
 """Writes the files that templates request with `writeToFile`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Writes files that contain secrets atomically, without ever exposing them to other users during the write."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

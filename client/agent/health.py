@@ -1,7 +1,5 @@
 """Whether the login and each template are current. Templates have numbers, because a path could name a secret."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The agent's log: its format, and its copy in a file that rotates as Vault Agent's does."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

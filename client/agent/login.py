@@ -1,7 +1,5 @@
 """Auto-auth: logs in with Vault Agent's methods, each a write to `auth/<mount>/login`."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import logging

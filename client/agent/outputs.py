@@ -1,7 +1,5 @@
 """Renders the templates whose inputs have changed, and writes their files."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Hashable, Sequence

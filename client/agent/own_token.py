@@ -1,7 +1,5 @@
 """The agent's token, as an input: it is renewed or replaced in the background, with its own backoff."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future

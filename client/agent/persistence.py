@@ -3,8 +3,6 @@
 The key is derived from the pod's service account token and is not stored, so the file alone reveals nothing.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import logging

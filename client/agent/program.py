@@ -3,8 +3,6 @@
 The child gets secrets in its environment, is restarted or signalled when they change, and receives the agent's signals.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import signal

@@ -1,7 +1,5 @@
 """A template's `wait`: holds back changed output until it has been stable for a while. Does no I/O."""
 
-from __future__ import annotations
-
 import math
 
 

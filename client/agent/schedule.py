@@ -4,8 +4,6 @@ An input is the token or a secret. A reader is a template, or the environment of
 machine: the caller passes the time, sends the requests, and reports their results.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The secrets that templates and `holdfast run` use. Connects their schedule to requests and watches."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import math

@@ -3,8 +3,6 @@
 An unsupported restriction is an error, because it would not be enforced. Other unknown settings cause warnings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any

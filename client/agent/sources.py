@@ -1,7 +1,5 @@
 """Reads, writes and renews one secret, and derives its deadlines from the response. Runs in any thread."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math

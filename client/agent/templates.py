@@ -1,7 +1,5 @@
 """The agent's templates: Go templates with consul-template's functions. A piped value is the last argument."""
 
-from __future__ import annotations
-
 import functools
 import os
 from collections.abc import Callable, Mapping

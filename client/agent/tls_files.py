@@ -1,7 +1,5 @@
 """Detects changes to the CA and the client certificate with which the agent connects to the cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import hashlib

@@ -1,7 +1,5 @@
 """Asks a cluster whether it is in Vault mode. This needs no token, so it can decide where the agent logs in."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Watches the KV version 2 secrets that are in use."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The entries of the KV cache and their ages. Times are monotonic seconds and are passed in."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Container

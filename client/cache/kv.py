@@ -18,8 +18,6 @@ Only reads made through the cache use it. It guarantees:
 - In a forked child, a `CachedKv` starts empty and runs its own watches.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import weakref

@@ -5,8 +5,6 @@ watch that has room: a new watch starts for all its paths, and the old one stops
 does no I/O. Times are seconds on the cache's clock, and the caller holds the cache's lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

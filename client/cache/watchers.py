@@ -1,7 +1,5 @@
 """Runs the watches that `watch_plan.py` plans, each in a daemon thread or an asyncio task."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Login calls: unauthenticated writes to an auth method's path that return a token."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

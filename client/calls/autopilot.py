@@ -1,7 +1,5 @@
 """The calls of AutopilotService: member health and the autopilot configuration."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -1,12 +1,10 @@
 """The description of one call, and conversions between wire types and Python types."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from types import ModuleType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
@@ -16,8 +14,6 @@ from holdfast.client.retry import Effect
 from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.common import json_codec
 from holdfast.proto.errors import HoldfastError
-
-T = TypeVar("T")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -51,7 +47,7 @@ class Service:
         self._name = name
         self._messages = messages
 
-    def call(
+    def call[T](
         self,
         method: str,
         convert: Callable[[Any], T],

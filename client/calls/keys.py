@@ -1,7 +1,5 @@
 """The calls of KeysService: rekey, root tokens, rotation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial

@@ -1,7 +1,5 @@
 """The calls of KvService: versioned secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any, cast

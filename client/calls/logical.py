@@ -1,7 +1,5 @@
 """The calls of LogicalService: any engine by path, as in `secret/data/myapp/db`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

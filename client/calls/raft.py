@@ -1,7 +1,5 @@
 """The calls of RaftService: the cluster's members."""
 
-from __future__ import annotations
-
 from holdfast.client.calls.call import Call, Service, result, text
 from holdfast.client.operator_results import Peer, PeerList
 from holdfast.client.retry import Effect

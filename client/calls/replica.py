@@ -1,7 +1,5 @@
 """The calls of ReplicaService: one node's copy of the state."""
 
-from __future__ import annotations
-
 from holdfast.client.calls.call import Call, Service, result
 from holdfast.client.operator_results import ReplicaState
 from holdfast.client.retry import Effect

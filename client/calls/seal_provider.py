@@ -1,7 +1,5 @@
 """The calls of SealProviderService."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The calls of SysService: initialization, sealing and health. Most are pinned to one node."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from holdfast.client.calls.call import Call, Service, check_unsigned, result, text

@@ -3,8 +3,6 @@
 Commands reach the outside world only through an `App`, so that tests can substitute their own.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ Code asks `App.follows` before it behaves as Vault's command. The manual's list 
 comparison with Vault's command accepts no difference that is missing here.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple
 

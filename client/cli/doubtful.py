@@ -1,7 +1,5 @@
 """The command's own doubtful spellings: those that can be deliberate, but that an empty variable also produces."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The global flags, and the flags that many commands share."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """The classes of all commands and groups: they accept the global flags, and import subcommands on first use."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Mapping
 from typing import Any

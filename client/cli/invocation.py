@@ -1,7 +1,5 @@
 """One run of the command: which program it is, and its flags and environment."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 The Linux package links `local-ca.crt` in its Python's directory to that CA. Other installations have no such file.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from dataclasses import replace

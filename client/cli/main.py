@@ -1,7 +1,5 @@
 """The entry points `holdfast` and `holdfast-vault`. Exit codes: 0 success, 1 local error, 2 remote error."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -1,7 +1,5 @@
 """The `-dr-operation-token` flag of the commands with which the key holders recover a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """Chooses the cluster, the namespace and the token of a command from its flags, variables and context."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """`-tls-skip-verify`: trusts whatever certificate a node presents. For testing only."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import replace
 from typing import cast

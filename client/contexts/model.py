@@ -1,7 +1,5 @@
 """A context, and its form as a JSON document. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

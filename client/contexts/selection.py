@@ -11,8 +11,6 @@ highest rank that names a cluster decides:
 Cluster variables of a lower rank than the context are ignored. The others were meant to apply, so they are an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

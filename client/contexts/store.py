@@ -7,8 +7,6 @@
 Each file is replaced as a whole and never derived from its previous content, so concurrent commands need no lock.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

@@ -4,8 +4,6 @@ Each node is a `holdfastd` process with its own configuration file, data directo
 exit when the process that started them does, even if it is killed (see `parent_watch.py`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

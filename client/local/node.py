@@ -1,7 +1,5 @@
 """One node of a local cluster: its process, files and ports."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

@@ -4,8 +4,6 @@ An ID is a hash of the object and the cause. It omits what changes between two s
 and the accessors of tokens, so a difference that was accepted in a rehearsal is recognized at the cutover.
 """
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 import io

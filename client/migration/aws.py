@@ -1,7 +1,5 @@
 """AWS Secrets Manager as a source. Versions are numbered by creation time, with the current one last."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The secrets of Azure Key Vault as a source. Versions are numbered by creation time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Code shared by the cloud sources, whose secrets have flat names, string values and tags."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -3,8 +3,6 @@
 Versions are matched by ID, because their numbers mean nothing to those clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

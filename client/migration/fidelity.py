@@ -1,7 +1,5 @@
 """Finds what a client of the AWS API would see changed in a copied secret: version IDs, staging labels or values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

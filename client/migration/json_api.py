@@ -1,21 +1,17 @@
 """Reads a JSON API that may be slow, busy or briefly unavailable, with keep-alive connections and retries."""
 
-from __future__ import annotations
-
 import secrets
 import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping
-from typing import IO, Any, Self, TypeVar
+from typing import IO, Any, Self
 from urllib.parse import urlsplit
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.transport.proxies import find_route
 from holdfast.common import http, json_codec
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
-
-T = TypeVar("T")
 
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 SILENCE_S_MAX = 60.0
@@ -94,7 +90,7 @@ class JsonApi:
         status, response = self._send(path, method, None if body is None else json_codec.dumps(body).encode())
         return status, self._parsed(response)
 
-    def download(self, path: str, consume: Callable[[IO[bytes]], T]) -> T:
+    def download[T](self, path: str, consume: Callable[[IO[bytes]], T]) -> T:
         """Pass a response of any size to `consume` as a stream, and return the result. Raises as `get`, or NotFound."""
         results: list[T] = []
         self._send(path, "GET", None, lambda stream: results.append(consume(stream)))

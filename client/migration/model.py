@@ -1,7 +1,5 @@
 """A migration's data: secrets with their history, and documents (everything else). No repr shows a secret."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Finds and replaces the mount accessors and identity IDs in documents, because the target assigns its own."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Mapping
 from typing import Any

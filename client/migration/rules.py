@@ -4,8 +4,6 @@ Each of the two decodes its source to the names and units of the API, and then a
 it changes, and raises Unsupported for what may be a restriction. `name` is the object's full name in the report.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any

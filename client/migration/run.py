@@ -3,8 +3,6 @@
 Verification lists and reads the source again, so that it detects changes made during the copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Selects the secrets to migrate and maps them to target paths. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -3,8 +3,6 @@
 There is no journal file: the target's own state shows how far an interrupted run got.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The source is only read. On both sides, paths are prefixed with their namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace

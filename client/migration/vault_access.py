@@ -3,8 +3,6 @@
 Each restriction names the grants that it guards, so that a restriction that cannot be copied never widens access.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

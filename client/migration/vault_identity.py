@@ -3,8 +3,6 @@
 The target assigns new IDs, so entities and groups are matched by name, and aliases by mount and name.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads Vault's auth methods and secrets engines: their mounts, tuning, configuration, users and roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Converts Vault's responses to documents, for objects that are written with the fields that a read returns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

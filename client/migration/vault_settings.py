@@ -1,7 +1,5 @@
 """Reads Vault's cluster-wide settings: copies CORS and the audited headers, and names the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads Vault's transit keys as plaintext backups, which each key's configuration must allow."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Any

@@ -4,8 +4,6 @@ Files are matched by pattern and not parsed, because templates and malformed fil
 files an unquoted word is a value; in source code it is a variable.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

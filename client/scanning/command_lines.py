@@ -1,7 +1,5 @@
 """Finds unnamed secrets in command lines: `curl -u amy:…`, `mysql -p…`, `Authorization: Bearer …`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Selects the files to scan. git itself decides which files are ignored."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

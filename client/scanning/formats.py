@@ -1,7 +1,5 @@
 """Reads configuration files as applications do, and keeps the position of each value. Does no I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Decodes a value that a pattern found in source code, a script or another text of unknown syntax. Does no I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.parse import unquote

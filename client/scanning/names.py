@@ -1,7 +1,5 @@
 """Heuristics for whether a name indicates a secret and whether a value can be one. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 

@@ -1,7 +1,5 @@
 """Finds high-entropy strings, regardless of their names."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Combines the detectors into findings: the location, kind and value of each secret in a text."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence

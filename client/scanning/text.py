@@ -1,7 +1,5 @@
 """Decodes text files in UTF-8, UTF-16, UTF-32 and legacy code pages, with or without a byte-order mark."""
 
-from __future__ import annotations
-
 import codecs
 import re
 

@@ -1,7 +1,5 @@
 """Finds secrets by their format: prefixed tokens, private keys, and passwords in URLs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Sends the blocking client's probes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """The asyncio version of `checker.py`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

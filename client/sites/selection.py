@@ -1,7 +1,5 @@
 """Decides from the nodes' health which addresses to avoid. It does no I/O; the checkers send the probes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import replace

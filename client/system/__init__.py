@@ -4,8 +4,6 @@ The rest of the client uses only what Python has on all three, which `make lint`
 looked up at import time, so that every command can print its help everywhere.
 """
 
-from __future__ import annotations
-
 import sys
 
 from holdfast.client.local_errors import LocalError

@@ -1,7 +1,5 @@
 """Private files and ownership. Functions raise OSError."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -9,8 +9,6 @@ path in isolated mode, so only the standard library may be imported here. System
 and later) are not watched.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools

@@ -1,7 +1,5 @@
 """This process: its standard streams, core dumps and exit."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import io

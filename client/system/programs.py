@@ -1,7 +1,5 @@
 """Starts and stops other programs. Functions raise OSError."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

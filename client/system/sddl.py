@@ -1,7 +1,5 @@
 """Reads a Windows security descriptor in its text form, SDDL. No I/O."""
 
-from __future__ import annotations
-
 import re
 
 _DESCRIPTOR = re.compile(r"O:(?P<owner>S-[\d-]+|[A-Z]{2})D:(?:P|AI|AR)*(?P<entries>(?:\((?:[^();]*;){5}[^();]+\))*)")

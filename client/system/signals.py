@@ -1,7 +1,5 @@
 """Signal handling and job control for a child program."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Socket options and families."""
 
-from __future__ import annotations
-
 import socket
 import sys
 

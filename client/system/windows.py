@@ -1,7 +1,5 @@
 """The Win32 calls for access lists, which the standard library lacks. Windows ignores a file's mode."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import msvcrt

@@ -1,7 +1,5 @@
 """gRPC channel setup: TLS, keepalive, fast reconnection and message size limits."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Opens the client's connections that do not use gRPC, and selects the port of an address that has none."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -5,8 +5,6 @@ A node's own errors arrive as google.rpc details and are used unchanged. A statu
 unrecognized status counts as an attempt that may have been applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The TLS context for the client's connections that do not use gRPC."""
 
-from __future__ import annotations
-
 import codecs
 import contextlib
 import ssl

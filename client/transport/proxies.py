@@ -1,7 +1,5 @@
 """Selects the proxy for a server by Vault's rules. Every library is given the result, and reads no variable itself."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import NamedTuple

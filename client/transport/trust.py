@@ -1,7 +1,5 @@
 """The CAs that a client trusts when none is configured: gRPC's bundle and the system's."""
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib.util import find_spec

@@ -4,8 +4,6 @@
 know which of the two they use. Failures have gRPC's statuses and phrases, which `grpc_errors.py` classifies.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import math

@@ -1,7 +1,5 @@
 """The asyncio version of `web_channel.py`. Each call waits for the blocking channel in a thread of its own."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 A library would become a dependency of every application that uses the SDK.
 """
 
-from __future__ import annotations
-
 import io
 import secrets
 from collections.abc import Callable, Iterator

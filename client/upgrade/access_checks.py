@@ -1,7 +1,5 @@
 """The checks of `changes.py` for what logins and new tokens are granted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any

@@ -1,7 +1,5 @@
 """The checks of `changes.py` for managed certificates. They read no private key."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

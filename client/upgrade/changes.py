@@ -1,7 +1,5 @@
 """The behaviour changes since each release. A test compares them with the rows of the upgrade notes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The checks of `changes.py`. Each yields the objects that one change affects, and never a secret."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The checks of `changes.py` that concern the command's own environment."""
 
-from __future__ import annotations
-
 import re
 
 from holdfast.client.upgrade.checks import Findings

@@ -1,7 +1,5 @@
 """Runs the checks that apply to a cluster's release."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

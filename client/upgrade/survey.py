@@ -1,7 +1,5 @@
 """Read-only access to a running cluster in all its namespaces, and to a node's configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple

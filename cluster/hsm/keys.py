@@ -4,8 +4,6 @@ Keys are generated or imported as sensitive and non-extractable. Each object has
 own id, which its HMAC secret shares. Public keys are returned and not stored in the token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Nothing here destroys or overwrites an object. Only private keys are selected, so the seal's AES key never is.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Any

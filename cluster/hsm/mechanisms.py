@@ -1,7 +1,5 @@
 """The PKCS#11 attributes and mechanisms that Holdfast's own keys and managed keys share."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pkcs11 import MGF, Attribute, Mechanism

@@ -4,8 +4,6 @@ Each message is msgpack with a 4-byte big-endian length prefix: first a `Login`,
 responds to each.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The node's HSM client: a pool of logged-in worker processes (`worker.py`), each serving one request at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process

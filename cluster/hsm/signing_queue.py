@@ -1,7 +1,5 @@
 """Limits the signatures of managed keys, so that neither a flood of requests nor a hanging HSM delays other work."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext

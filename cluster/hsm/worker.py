@@ -4,8 +4,6 @@ The vendor's library is loaded here, not in the process that holds the cluster's
 one request.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

@@ -1,7 +1,5 @@
 """Exponential backoff between dial attempts, with injected randomness."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

@@ -4,8 +4,6 @@ The error depends on how far a call got: Unavailable if none of it left this pro
 have left and no response arrived.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

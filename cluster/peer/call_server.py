@@ -1,7 +1,5 @@
 """The server side of calls: one task per call, within limits, cancelled if the caller disconnects or cancels."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The interface for calls between nodes, such as forwarded requests and key handovers. Payloads are opaque bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 

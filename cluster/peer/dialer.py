@@ -1,7 +1,5 @@
 """Opens sessions to peers, and maintains a Raft session to each peer for as long as it is a peer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Session framing: a 4-byte big-endian length, then that many bytes. This module does no I/O."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The greetings that both ends of a Raft session exchange before it is admitted. Only consensus interprets them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

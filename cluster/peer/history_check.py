@@ -1,7 +1,5 @@
 """The check that keeps calls within one history of a cluster. Only consensus interprets the bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

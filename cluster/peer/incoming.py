@@ -1,7 +1,5 @@
 """Admission of authenticated incoming sessions. Only a peer's newest session of each kind is active."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from holdfast.cluster.peer.session import Opening, Session, SessionOwner

@@ -4,8 +4,6 @@ A peer's identity is the common name of its certificate, never the content of a 
 interface over mutual TLS, and the simulator implements it in virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from typing import Protocol
 

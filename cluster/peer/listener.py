@@ -5,8 +5,6 @@ the limit it evicts the oldest unauthenticated connection; a member's handshake 
 first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

@@ -3,8 +3,6 @@
 This module wires together the other modules of the package. See DESIGN.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import secrets

@@ -1,7 +1,5 @@
 """Calls between the nodes of different clusters: the interfaces and the client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Protocol

@@ -8,8 +8,6 @@ In a Raft session, each end sends a greeting before anything else, unless the ot
 accepting end reads the greeting before it admits or rejects the peer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import socket

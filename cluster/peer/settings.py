@@ -1,7 +1,5 @@
 """The limits of the peer network. Every queue, wait and count between nodes is bounded."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 MIB = 1024 * 1024

@@ -1,7 +1,5 @@
 """The peer network's counters for metrics, and its rate-limited logging."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

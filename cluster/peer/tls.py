@@ -4,8 +4,6 @@ Host names are not checked, because a member is identified by its key and not by
 name instead, before any frame is parsed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import hashlib

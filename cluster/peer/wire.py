@@ -1,7 +1,5 @@
 """The messages of call sessions: msgpack arrays, which msgspec decodes only into these structs."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

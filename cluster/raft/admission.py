@@ -1,7 +1,5 @@
 """Validation of batches before they enter the log. A batch that a replica cannot apply would stop every node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.cluster.raft.entries import encode_batch

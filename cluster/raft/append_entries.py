@@ -4,8 +4,6 @@ Unlike pysyncobj's implementation, it never touches matching entries, truncates 
 committed entries, and requires the digests of both logs to match wherever their terms match.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.cluster.raft.divergence import REBUILD_ADVICE

@@ -19,8 +19,6 @@ Not implemented: redundancy zones and automated upgrades (Vault Enterprise featu
 which costs as much failure tolerance as it gains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated

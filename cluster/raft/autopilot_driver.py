@@ -1,7 +1,5 @@
 """Feeds the leader's view of its members to `autopilot.py` and carries out the resulting decisions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, ServerState, ServerView

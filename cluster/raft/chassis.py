@@ -9,8 +9,6 @@ prevents it; all other code that reads this setting is overridden) and no descri
 polled). Its scan for replicated methods finds none. A test compares threads and descriptors.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from operator import attrgetter

@@ -4,8 +4,6 @@ It is narrow and asynchronous and carries only bytes. All code above consensus u
 module could run in a separate process and its Raft library could be replaced.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Callable, Iterable, Sequence

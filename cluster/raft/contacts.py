@@ -17,8 +17,6 @@ response (*callers*). Both sets are dropped as soon as the log or a leader makes
   lacks the removal, which a majority has, so it loses the pre-vote and never raises the term.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from holdfast.cluster.raft.membership import MEMBERS_MAX, ConfigurationHistory

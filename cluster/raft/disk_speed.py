@@ -1,7 +1,5 @@
 """Decides from the durations of the log's syncs whether this node's disk is slow."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from holdfast.cluster.raft.timing import Timing

@@ -17,8 +17,6 @@ once it has caught up. A restarted node knows only the digest at its own positio
 on.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

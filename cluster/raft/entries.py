@@ -4,8 +4,6 @@ Two logs with the same digest at an index are identical up to that index. Raft's
 node is faulty; the digest lets a replica verify it.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import struct

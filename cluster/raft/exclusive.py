@@ -3,8 +3,6 @@
 A precondition covers one key, so it cannot detect a record that is created between the scan and the batch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -3,8 +3,6 @@
 A set of impairments is the sum of their values, so the smaller of two sums is the fitter node.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The history ID, which tells two foundings of a cluster apart, and its wire format. See DESIGN.md, "Histories"."""
 
-from __future__ import annotations
-
 import struct
 from functools import lru_cache
 

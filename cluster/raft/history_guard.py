@@ -1,7 +1,5 @@
 """Compares a peer's history ID with this node's, before anything from that peer is used. See DESIGN.md, "Histories"."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import msgspec

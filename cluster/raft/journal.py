@@ -17,8 +17,6 @@ job that it returns makes the batch durable and may run in another thread; `end_
 the highest index that may be acknowledged, and `is_vote_durable` is whether term and vote are durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import msgspec

@@ -3,8 +3,6 @@
 It is created when an election is won and dropped when leadership ends, so that nothing leaks between terms.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable
 from operator import attrgetter

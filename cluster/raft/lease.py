@@ -1,7 +1,5 @@
 """The leader lease (Raft thesis 6.4.1), during which no other leader can be elected. See DESIGN.md, "The lease"."""
 
-from __future__ import annotations
-
 CLOCK_ERROR = 0.1
 """The maximum relative drift of any node's clock. Crystals stay within 0.0002; chrony slews a clock by up to 0.084."""
 

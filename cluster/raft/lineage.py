@@ -26,8 +26,6 @@ In four cases, a node does not stop for a longer lineage:
   it serves (DESIGN.md, "A recovery during a standstill").
 """
 
-from __future__ import annotations
-
 import enum
 
 from holdfast.cluster.raft.history import HEADER_BYTES, NO_HISTORY, History, encode_header, split_header

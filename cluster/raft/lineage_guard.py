@@ -1,7 +1,5 @@
 """Applies the rules of `lineage.py` to the peers that a node meets, and remembers the recoveries that excluded it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

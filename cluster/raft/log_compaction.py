@@ -11,8 +11,6 @@ reads its whole log. An unreachable, slow or stuck member therefore blocks nothi
 time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

@@ -7,8 +7,6 @@ Of the applied entries, only the last 2 MiB of payload stay in memory. An older 
 lagging member needs it, and must match the digest that stayed in memory; otherwise the node stops.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from bisect import bisect_left, bisect_right
 

@@ -3,8 +3,6 @@
 It only keeps a node unsealed. DESIGN.md, "Contact without a leader", has the safety argument.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A configuration takes effect when it is appended, committed or not, and is rever
 journal updates the history with every change to the log, so the two cannot get out of step.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated

@@ -11,8 +11,6 @@ locally, so that the caller gets a response, and appends nothing more by then. A
 within an election timeout, the commit index at the start of a catch-up round (thesis 4.2.1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import structlog

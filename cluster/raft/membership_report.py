@@ -3,8 +3,6 @@
 DESIGN.md, "Outdated nodes", has the safety argument.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

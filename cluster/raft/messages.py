@@ -6,8 +6,6 @@ message raises `MalformedMessage`, and the links then close the session.
 A message is encoded as an array, so the order of its fields is part of the wire format.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

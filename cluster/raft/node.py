@@ -27,13 +27,10 @@ the tick has run, so heartbeats do not queue behind them. That tick runs after t
 `make bench-consensus` measures all of this.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 import structlog
@@ -97,7 +94,6 @@ from holdfast.storage.home import Reception, StateCopy, StateHome
 from holdfast.storage.listing import children
 from holdfast.storage.store import Store
 
-T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 
 _VALUES_AT_ONCE = 16
@@ -467,7 +463,7 @@ class RaftNode:
         index = await self._within(future, timeout_s, lambda: barrier.resolve(no_leader(machine.leader_id)))
         return index + machine.machine.ahead
 
-    async def _within(self, future: asyncio.Future[T], timeout_s: float, give_up: Callable[[], None]) -> T:
+    async def _within[T](self, future: asyncio.Future[T], timeout_s: float, give_up: Callable[[], None]) -> T:
         """Wait for the future. `give_up` resolves it on timeout or when the waiter is cancelled."""
         self._alarms.set(give_up, self._loop.time() + timeout_s)
         try:

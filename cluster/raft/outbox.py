@@ -4,8 +4,6 @@ Votes, vote requests and acknowledgements are posted here. `flush` starts a sync
 sync is running. Messages posted before a sync starts are sent when it finishes; later ones wait for the next sync.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.raft.disk_speed import DiskSpeed

@@ -1,7 +1,5 @@
 """Compares this node's membership with its peers', and decides who is outdated. See DESIGN.md, "Outdated nodes"."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -4,8 +4,6 @@ PROBE: the match index is unknown; the leader searches for it with one empty App
 PIPELINE: the match index is known; entries are sent ahead of the acknowledgements, within a window.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 from dataclasses import dataclass, field

@@ -11,8 +11,6 @@ received OutcomeUnknown. A restore replaces the state only after all appended en
 then are rejected.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
 

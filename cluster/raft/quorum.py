@@ -1,7 +1,5 @@
 """Majority calculations, shared by the commit index, quorum contact and read rounds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -11,8 +11,6 @@ time when that request was sent. Without this rule, followers would seal themsel
 their leader is still fast enough to avoid an election.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.raft.timing import Timing

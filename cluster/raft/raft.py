@@ -9,8 +9,6 @@ The sections of `Raft` are: inputs, status, the tick, membership, sessions, send
 applying committed entries.
 """
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - for the type; the generator is passed in
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any

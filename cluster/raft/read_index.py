@@ -3,8 +3,6 @@
 `reads.py` holds the waiting reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.raft.leader import Leadership, Send

@@ -5,8 +5,6 @@ has acknowledged a round that started after the request, which proves that no ot
 `Barriers` is the reader's side. Reads wait for the leader's response, and then until that index is applied locally.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass

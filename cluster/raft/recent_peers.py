@@ -1,7 +1,5 @@
 """A set of peers that the status reports for as long as they keep showing a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 REPORTED_S = 15.0

@@ -18,8 +18,6 @@ would have a different meaning on the current one. The lineage and the cluster t
 log. This is rejected if a survivor has the file, or has applied the restore and is therefore more up to date.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import permutations

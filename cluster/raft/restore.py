@@ -22,8 +22,6 @@ entry's position are written and synced. The store is then installed like a snap
 written depends only on the entry, the file and the previous state (law 1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Annotated
 

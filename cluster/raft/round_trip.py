@@ -4,8 +4,6 @@ Load also delays responses, but the remedies for distance cost CPU time and woul
 therefore the shortest delay seen, and it rises only after a window of nearly equal delays: load makes them vary.
 """
 
-from __future__ import annotations
-
 SAMPLES_MIN = 5
 STEADY_RATIO = 1.25
 """In a steady window, the mean delay is at most this multiple of the shortest."""

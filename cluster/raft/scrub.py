@@ -9,8 +9,6 @@ A pass runs at startup, daily, and after replicas disagree; a mismatch is `Corru
 64 KiB on the event loop, since reading holds the GIL in any thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -15,8 +15,6 @@ startup. Term and vote are never touched. After the installation, listeners are 
 old and the new state, so the seal reloads its records as after any other change.
 """
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.divergence import REBUILD_ADVICE
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.snapshot_receiver import IncomingSnapshot

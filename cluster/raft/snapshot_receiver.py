@@ -12,8 +12,6 @@ A disk that rejects an incoming snapshot does not stop the node: the reception i
 snapshot again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 
 import structlog

@@ -19,8 +19,6 @@ links to the live state, which is then unreadable too. A member with a healthy d
 transfer.
 """
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - for the type; the generator is passed in
 import zlib
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ The worker first flushes the memtable and then creates the copy. Applying is pau
 copy's position is known.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -13,8 +13,6 @@ The digests of the last 4096 entries are retained. Each write costs two hashes a
 a precondition often reads anyway.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Iterable, Sequence

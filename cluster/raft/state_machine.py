@@ -14,8 +14,6 @@ Each chunk of entries is applied in one atomic write of the data and `AppliedMet
 `state_digest.py`. The write is not synced: after a crash, the log is replayed from the stored position.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds the `ConsensusStatus` of a `Raft` instance."""
 
-from __future__ import annotations
-
 import math
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Member, PeerProgress

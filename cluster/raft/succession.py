@@ -1,7 +1,5 @@
 """The ranking that chooses the target of every leadership transfer. See DESIGN.md, "Who leads"."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import structlog

@@ -13,8 +13,6 @@ simulator draws a value at every start of a node. A follower's own stall needs n
 sockets before it checks the timer.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 KIB = 1024

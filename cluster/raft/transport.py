@@ -1,7 +1,5 @@
 """pysyncobj's transport interface over the peer links. Encodes messages and maps node ids to pysyncobj Nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from pysyncobj.node import Node

@@ -1,7 +1,5 @@
 """Election rules: pre-vote, votes and leader stickiness (Raft thesis 3.4, 4.2.3, 9.6). This module does no I/O."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection
 

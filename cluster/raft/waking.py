@@ -3,8 +3,6 @@
 DESIGN.md, "Waking from a pause", has the safety argument.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The thread that runs the blocking jobs of a Raft node, such as log syncs, one at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from queue import SimpleQueue

@@ -1,7 +1,5 @@
 """Reads from the log which keys were written, for a component that has missed the writes themselves."""
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.entries import Kind, split_batches
 from holdfast.cluster.raft.log_entries import LogEntries
 

@@ -1,7 +1,5 @@
 """A node's recently applied log entries, from which the feed for secondaries is computed on request."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 

@@ -4,8 +4,6 @@ It measures replication latency even when the cluster is idle.
 It travels in the feed like any write, so it also reveals a secondary that responds but makes no progress.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.cluster.raft.node import RaftNode

@@ -5,8 +5,6 @@ replicated. Those hashes are cached, because the per-cluster records can be larg
 that a former primary saved after a failover.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.cluster.raft.node import RaftNode

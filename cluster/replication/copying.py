@@ -4,13 +4,12 @@ The primary keeps accepting writes meanwhile. The secondary receives those write
 log from the position at which the copy began.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
+import msgspec
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
@@ -159,7 +158,7 @@ class FullCopy:
         if self._latest is None or position.index > self._latest.index:
             self._latest = position
 
-    async def _ask(self, name: str, question: wire.Compare | wire.Read, form: type[wire.M]) -> wire.M:
+    async def _ask[M: msgspec.Struct](self, name: str, question: wire.Compare | wire.Read, form: type[M]) -> M:
         question = replace(question, shared_epoch=self._shared_epoch, mode=self._following.mode)
         return await self._primary.ask(name, question, form)
 

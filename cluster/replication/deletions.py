@@ -12,8 +12,6 @@ promoted cluster that lacks such a record cannot have deleted it, unless a delet
 may be missing, but is never wrong.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import deque

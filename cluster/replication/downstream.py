@@ -1,7 +1,5 @@
 """Checks that the primary's record of each secondary's own DR secondaries is current."""
 
-from __future__ import annotations
-
 from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition
 

@@ -1,7 +1,5 @@
 """Replication in a drill: the cluster is cut off from all others until the drill ends or it becomes a secondary."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from holdfast.cluster.drill import DRILL_KEY, Origin, begin_drill, read_drill, rejected_in_drill

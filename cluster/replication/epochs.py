@@ -1,7 +1,5 @@
 """Pure functions that compare epoch histories, to decide which of two clusters is the primary."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Collection, Sequence
 

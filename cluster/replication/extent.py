@@ -2,8 +2,6 @@
 filter excludes. It is defined on physical keys, so that a sealed node can apply it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator

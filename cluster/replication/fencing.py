@@ -15,8 +15,6 @@ loss bound applies again when one secondary has caught up (`ReplicationState.awa
 primary without secondaries, for example after the last was revoked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.replication.records import ReplicationState, Role, Secondary

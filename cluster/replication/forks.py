@@ -9,8 +9,6 @@ precedes it. The marker of a restore into a new cluster also changes the `lineag
 0.3.0 secondary.
 """
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication import timelines, wire
 from holdfast.cluster.replication.records import BOOKMARK_KEY, Bookmark, ReplicationState

@@ -8,8 +8,6 @@ table may not have arrived. Shared records therefore cannot be read during a ful
 by requests and jobs that began earlier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.raft.consensus import Applied

@@ -4,8 +4,6 @@ Queries and their answers travel in the secondaries' status reports and the prim
 them between secondaries. Nothing is stored: a lost query leaves a cluster unanswered, which never counts as "none".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 

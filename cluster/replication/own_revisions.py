@@ -8,8 +8,6 @@ gives each a stored revision, before a full copy from the primary.
 The rewrite uses bounded batches. A demotion itself thus writes a constant amount, whatever the cluster retains.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -8,8 +8,6 @@ The `promoting` flag ends it: from then on any leader finishes, and an error say
 format, and a promotion that nobody is watching any more could complete hours later, when a quorum returns.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

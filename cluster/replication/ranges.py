@@ -1,7 +1,5 @@
 """Digests of key ranges, with which two states are compared so that only differing ranges are sent."""
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Iterable, Iterator

@@ -7,8 +7,6 @@ A secondary takes a new address for its primary unasked only if it has never rea
 Otherwise a copy of the primary's disks that runs elsewhere could take it over, and so lift its own fence.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress

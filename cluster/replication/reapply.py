@@ -3,8 +3,6 @@
 A DR secondary cannot forward ordinary writes, so it uses a dedicated call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

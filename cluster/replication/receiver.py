@@ -1,7 +1,5 @@
 """The secondary's side of replication: its leader pulls changes from the primary and commits them through Raft."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress

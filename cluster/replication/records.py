@@ -3,11 +3,8 @@
 record = format (1 byte, 1), then msgpack of ReplicationState, Bookmark or TopPosition
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -223,9 +220,6 @@ class Invitation(msgspec.Struct, frozen=True, kw_only=True):
     filter: Filter = Filter()
 
 
-_Filtered = TypeVar("_Filtered", Secondary, Invitation)
-
-
 def reserve_filters(holders: Iterable[Secondary | Invitation]) -> tuple[Invitation, ...]:
     """Return placeholder invitations that preserve the paths filters of these secondaries and invitations.
 
@@ -328,7 +322,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
     def with_filters(self, filters: Mapping[str, Filter]) -> ReplicationState:
         """Return a copy in which the performance secondaries and invitations with these ids have these filters."""
 
-        def updated(one: _Filtered) -> _Filtered:
+        def updated[Filtered: (Secondary, Invitation)](one: Filtered) -> Filtered:
             matches = one.id in filters and one.mode is Mode.PERFORMANCE
             return msgspec.structs.replace(one, filter=filters[one.id]) if matches else one
 

@@ -1,10 +1,7 @@
 """A secondary's client for its primary. It uses one node at a time, and fails over to the next."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - for the type; the generator is passed in
 from collections.abc import Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -12,8 +9,6 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.records import Site
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
-
-M = TypeVar("M", bound=msgspec.Struct)
 
 RESPONSE_TIMEOUT_S = 20.0
 """The timeout for a response from the primary, in seconds, in addition to the long-poll time."""
@@ -65,7 +60,9 @@ class RemotePrimary:
         """Send further requests to the next node of the primary cluster."""
         self._order.append(self._order.pop(0))
 
-    async def ask(self, name: str, question: msgspec.Struct, form: type[M], *, wait_s: float = 0.0) -> M:
+    async def ask[M: msgspec.Struct](
+        self, name: str, question: msgspec.Struct, form: type[M], *, wait_s: float = 0.0
+    ) -> M:
         """Send a request to the current node. On failure, switch to the next node and raise PrimaryError."""
         node = self.node
         try:
@@ -75,7 +72,7 @@ class RemotePrimary:
                 self.turn()
             raise
 
-    async def send_to_node(
+    async def send_to_node[M: msgspec.Struct](
         self, node: str, name: str, question: msgspec.Struct, form: type[M], *, timeout_s: float
     ) -> M:
         """Send a request to a specific node. Raises PrimaryError."""

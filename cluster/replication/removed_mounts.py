@@ -1,8 +1,6 @@
 """Keeps the records of a removed mount at the primary until every performance secondary has revoked its own leases of
 that mount: an engine needs its configuration to revoke a credential."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from holdfast.cluster.replication import wire

@@ -1,7 +1,5 @@
 """Assembles a node's replication components, and reacts to changes of the replication state."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable, Mapping

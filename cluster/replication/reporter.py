@@ -2,8 +2,6 @@
 show the status and the primary's leader can enforce fencing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ not bring back a cluster that was revoked since, a secondary token that was used
 or another cluster's replaced CA.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

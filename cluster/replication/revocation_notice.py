@@ -7,8 +7,6 @@ Rejected alternative: taking a rejected handshake for a revocation. A rebuilt pr
 and a real failover would end in a drill.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

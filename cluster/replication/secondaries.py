@@ -5,8 +5,6 @@ has not revoked stay named (`Secondary.former_downstream`) until it is revoked i
 Release 0.3.0 drops the list, and then rejects them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Collection, Iterable

@@ -11,8 +11,6 @@ conflicts, or the retry goes to another cluster, the outcome is unknown. Rejecte
 first. A crash would then lose a revocation whose lease is already deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The primary's side of replication: handles requests from secondaries. It needs no key and works while sealed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Each node's cached replication state, updated as soon as a change is applied."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from holdfast.cluster.raft.node import RaftNode

@@ -2,8 +2,6 @@
 concurrent changes cannot overwrite each other.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Concatenate

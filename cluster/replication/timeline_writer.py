@@ -1,7 +1,5 @@
 """Starts a segment of a primary's timeline for each leader and each epoch (`timelines.py`)."""
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import timelines
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Segment, Timeline

@@ -5,8 +5,6 @@ disks return to an older image, or it is recovered from a lost quorum. Each of t
 leader of a primary starts a segment with a random ID, and records where the previous segment ended in its own log.
 """
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

@@ -7,8 +7,6 @@ Rejected alternative: taking the newest shared record for a promoted DR secondar
 misses later deletions.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.state_machine import StateMachine

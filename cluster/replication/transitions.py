@@ -6,8 +6,6 @@ report, so one that returns from an old snapshot or disk is superseded again. Th
 the announcement, so a secondary that is promoted before its first report has them too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 

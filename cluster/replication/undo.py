@@ -13,8 +13,6 @@ tokens.
 No snapshot is saved during a copy. Releases up to 0.8.0 did save them, so a restore rolls the copy back in the file.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 

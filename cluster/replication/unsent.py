@@ -10,8 +10,6 @@ Retained data is never replaced. Each retention is identified by its epoch, its 
 repetition after a crash adds nothing, and a cluster that meets the same fork again with other data keeps both.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence

@@ -9,8 +9,6 @@ last restore. A 0.2.0 node sees a tagged position as in the future, and also ask
 vouches for this cluster's state, as a read does, and not for the primary's.
 """
 
-from __future__ import annotations
-
 import hashlib
 from functools import lru_cache
 

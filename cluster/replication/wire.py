@@ -2,10 +2,6 @@
 first response.
 """
 
-from __future__ import annotations
-
-from typing import TypeVar
-
 import msgspec
 
 from holdfast.cluster.raft.entries import Count
@@ -333,8 +329,6 @@ class StepDown(msgspec.Struct, frozen=True):
 class Accepted(msgspec.Struct, frozen=True):
     """A former primary's response to the announcement of a promotion: it has stopped accepting writes."""
 
-
-M = TypeVar("M", bound=msgspec.Struct)
 
 _encoder = msgspec.msgpack.Encoder()
 

@@ -5,10 +5,7 @@ a leader change. Submitted shares exist only in the leader's memory, because sto
 anyone who can read them. After a leader change they must be submitted again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -30,8 +27,6 @@ from holdfast.storage.transaction import Transaction
 
 NONCE_BYTES = 16
 """The length of the nonce that identifies a ceremony. The nonce is not secret."""
-
-T = TypeVar("T")
 
 
 class ShareCollector:
@@ -114,7 +109,7 @@ class CeremonyStore[R: msgspec.Struct]:
             feature_level=level_of(seal_record.value),
         )
 
-    async def read(self, transaction: Transaction, path: str, kind: type[T], what: str) -> T | None:
+    async def read[T](self, transaction: Transaction, path: str, kind: type[T], what: str) -> T | None:
         """Return a decoded record, or None. `what` names it in errors. Raises Inconsistent."""
 
         async def load() -> T | None:

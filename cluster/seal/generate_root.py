@@ -6,8 +6,6 @@ Neither the encoded token nor the OTP is useful alone. The OTP is stored in the 
 ceremony survives a leader change.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -15,8 +15,6 @@ is to move the data directories aside. No data can have been stored, because nob
 A response that is lost on the network after `initialize` returns cannot be distinguished from one that arrived.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The leader's background key maintenance: usage counting, automatic rotation, re-encryption and retirement."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The policy for automatic key rotation and re-encryption, stored in one encrypted record."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.cluster.seal.usage import BLOCK

@@ -10,8 +10,6 @@ then the members only if this node's `share_with_peers` is set. The leader is as
 backoff from 0.25 s to 15 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

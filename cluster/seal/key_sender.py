@@ -9,8 +9,6 @@ its last check of its seal and quorum guard and the encryption. A node that is s
 sends nothing. Each request first counts against the sender's rate limit (10 per minute per member, 40 in total).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -7,8 +7,6 @@ The session's mutual TLS authenticates both sides: the peer's node id comes from
 ciphertext to both ids, the cluster and the request, so it cannot be used elsewhere or replayed. Nothing here is logged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Never
 

@@ -7,18 +7,14 @@ unreferenced objects immediately. But it does not overwrite freed memory, `bytes
 library copies keys into its own contexts. Traces may therefore remain until the memory is reused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import Never, TypeVar
+from typing import Never
 
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.retained_keyrings import RetainedKeyrings
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition, Record
 from holdfast.storage.keyring import Keyring
-
-T = TypeVar("T")
 
 
 class OpenKeys:
@@ -55,7 +51,7 @@ class OpenKeys:
         self._root_key = root_key
         self.adopt(record, retained)
 
-    def with_root_key(self, use: Callable[[bytes], T]) -> T:
+    def with_root_key[T](self, use: Callable[[bytes], T]) -> T:
         """Call `use` with the root key and return its result. `use` must not retain the key."""
         return use(self._root_key)
 

@@ -24,8 +24,6 @@ The guard and consensus use CLOCK_BOOTTIME where it exists. CLOCK_MONOTONIC stop
 contact would look fresh afterwards. Wall clock steps are ignored, so a faulty time server cannot seal a cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import math

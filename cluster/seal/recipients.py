@@ -4,8 +4,6 @@ Both libraries are optional extras and are imported on demand. Their errors are 
 stack traces. The OpenPGP library judges a key by the system clock, so this module does too.
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from collections.abc import Sequence

@@ -13,8 +13,6 @@ The check value distinguishes wrong shares from a damaged record. It is derived 
 shares than the threshold reveal nothing, so it does not help to guess the key.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 

@@ -16,8 +16,6 @@ leader continues with its own copy. If the keyring is full, a rotation waits unt
 re-encryption is disabled, the log says so.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.cluster.raft.consensus import Applied, Consensus

@@ -15,8 +15,6 @@ and withholding the shares would leave them with no holder. A node that is seale
 rekey or root token generation, because the request holds keys and shares.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 

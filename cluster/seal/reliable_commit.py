@@ -8,8 +8,6 @@ A caller that returns keys which exist nowhere else needs a definite outcome. `c
   sections 3.6.2 and 6.4).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -8,8 +8,6 @@ too. `retirement.py` deletes the retained keyrings once it has proved them unnec
     keyring/old/<hash>   one retained keyring, in the format of `keyring`; a root key rotation wraps it again
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 

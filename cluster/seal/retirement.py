@@ -12,8 +12,6 @@ The marker's revision is a precondition of the deletion. Progress is held in mem
 what is already done.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import structlog

@@ -5,8 +5,6 @@ keyring with a new data key under a new wrapping key (`storage/key_wrapping.py`)
 the old one. The other nodes therefore seal themselves when they apply the batch, and the leader hands the key over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing, suppress
 

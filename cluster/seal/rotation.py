@@ -6,8 +6,6 @@ has loaded the new keyring, because one apply delivered both; it then reloads th
 and is retried. Every record with a higher revision than the keyring's therefore uses the active term.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 import msgspec

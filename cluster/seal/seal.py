@@ -5,13 +5,10 @@ a peer. This module connects the state machine (`state`), share collection (`uns
 to consensus and the clock. All methods are called from the event loop thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -53,8 +50,6 @@ _UNDELIVERED_MAX = 64
 
 CATCH_UP_S = 5.0
 """How long, in seconds, a node waits to catch up with the leader when it receives a share of an unknown set."""
-
-T = TypeVar("T")
 
 
 class SealManager:
@@ -161,7 +156,7 @@ class SealManager:
         self._listeners.append(callback)
         return lambda: self._listeners.remove(callback)
 
-    async def initialize(
+    async def initialize[T](
         self,
         *,
         shares: int,
@@ -288,7 +283,7 @@ class SealManager:
             self._open(root_key, record)
         return self.status()
 
-    def with_root_key(self, use: Callable[[bytes], T]) -> T:
+    def with_root_key[T](self, use: Callable[[bytes], T]) -> T:
         """Call `use` with the root key and return its result. Raises the errors of `barrier`."""
         _ = self.barrier
         assert self._keys is not None

@@ -11,8 +11,6 @@ flow. Python cannot promise more: its integers drop leading zeros, so that the t
 whether the first bytes of a value are zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 SHARES_MAX = 255

@@ -1,7 +1,5 @@
 """Generation of a share set for a root key: the share key, its shares and the matching seal configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from holdfast.cluster.seal import shamir

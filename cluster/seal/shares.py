@@ -11,8 +11,6 @@ older one, or another cluster's), both before the threshold is reached. Neither 
 key check value of the whole set does. The set id and the threshold are public.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

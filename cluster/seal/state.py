@@ -6,8 +6,6 @@
 A node never returns to uninitialized.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

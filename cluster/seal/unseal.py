@@ -4,8 +4,6 @@ Submitted shares are held only here. They are discarded when the key is reconstr
 `reset`. Rekey and root token generation collect their shares with the same class.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.seal import shamir

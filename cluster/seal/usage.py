@@ -14,8 +14,6 @@ same key. A secondary neither counts nor rotates, since it uses its primary's ke
 records (`retirement.py`; see "Keys" in `replication/DESIGN.md`).
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.cluster.raft.consensus import Applied, Consensus

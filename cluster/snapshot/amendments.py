@@ -3,8 +3,6 @@
 See `core/recovery/restore`.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path

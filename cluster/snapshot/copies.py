@@ -1,7 +1,5 @@
 """What sets a restored copy apart from the cluster that saved the snapshot, although they have the same cluster id."""
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

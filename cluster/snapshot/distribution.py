@@ -7,12 +7,10 @@ content, for example after an outage or a restart; it then retries until it succ
 A file is retained as long as any member's log contains its RESTORE entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Annotated, Protocol, TypeVar
+from typing import Annotated, Protocol
 
 import msgspec
 import structlog
@@ -50,7 +48,6 @@ AGE_S_MIN = 3600.0
 """The minimum age at which a snapshot file is removed, in seconds: its RESTORE entry may not be appended yet."""
 
 _log = structlog.stdlib.get_logger(__name__)
-T = TypeVar("T")
 
 
 Digest = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
@@ -119,7 +116,7 @@ class Distribution:
         await self._tasks.cancel_all()
         self._worker.shutdown(wait=False)
 
-    async def work(self, job: Callable[[], T]) -> T:
+    async def work[T](self, job: Callable[[], T]) -> T:
         """Run a blocking file operation in the single worker thread."""
         return await asyncio.get_running_loop().run_in_executor(self._worker, job)
 

@@ -4,8 +4,6 @@ The clusters of a replication set share their data keys, so each can restore the
 has the records of the cluster that saved it, such as its trusted members and its ceremonies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ It checks the keys, ensures that a majority has the content durably, and only th
 changes before that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence

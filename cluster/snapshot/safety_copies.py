@@ -4,15 +4,12 @@ A safety copy is an ordinary snapshot file, so it is encrypted and contains its 
 one: any limit on their number would let a repeated mistake evict the last good copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import structlog
@@ -50,7 +47,6 @@ COUNT_EVERY_S = 60.0
 _SECRETS = ("shared/mount", "local/mount", "shared/ns", "local/ns")
 _ACCESS_CONTROL = ("shared/core/policy", "shared/core/identity")
 _NOTHING_CHANGED = (FailedPrecondition, InvalidArgument, PermissionDenied, Conflict)
-_T = TypeVar("_T")
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -268,7 +264,7 @@ class SafetyCopies:
             _log.info("safety_copy_deleted", id=copy.id)
         return copy is not None
 
-    async def _on_disk(self, work: Awaitable[_T]) -> _T:
+    async def _on_disk[T](self, work: Awaitable[T]) -> T:
         try:
             return await work
         except OSError as error:

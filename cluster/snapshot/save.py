@@ -7,8 +7,6 @@ requests are in progress.
 Format 2 is sent during the only pass. Format 1 needs an earlier pass, for the counts and the SHA-256 in its header.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator

@@ -4,8 +4,6 @@ A file gets its name only once it is complete, durable and verified. Failures he
 not stop the node.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

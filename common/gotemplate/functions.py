@@ -1,7 +1,5 @@
 """The functions that Go predefines in every template. A piped value is the last argument."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

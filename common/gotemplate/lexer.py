@@ -1,7 +1,5 @@
 """Splits a template into literal text and the tokens of its actions."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple, Never
 

@@ -1,7 +1,5 @@
 """Limits on the time and memory that rendering one template may use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Self

@@ -1,7 +1,5 @@
 """Go's `Sprintf`, and its quoting of strings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Renders a parsed template."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Function names are checked here, so an unsupported function is rejected before any secret is read.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The deterministic text functions that Vault and OpenBao add to templates in their configuration."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

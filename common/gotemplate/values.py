@@ -3,8 +3,6 @@
 A Go string holds any bytes. Here it is a `str` in which each byte that is not UTF-8 is a surrogate escape.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

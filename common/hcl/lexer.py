@@ -1,7 +1,5 @@
 """Splits HCL into tokens, for the parser and for the policy formatter."""
 
-from __future__ import annotations
-
 import bisect
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Parses HCL tokens into bodies, items and values."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, NamedTuple
 

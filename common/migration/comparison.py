@@ -4,8 +4,6 @@ Every parameter that Holdfast declares is compared, and every other field that b
 in this file. A stored setting that Holdfast does not know is the import's to report.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What a rehearsal, a preflight, an import, a verification or a rollback reports."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

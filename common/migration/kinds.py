@@ -4,8 +4,6 @@ Verification compares every kind, and a rollback copies it back, unless they nam
 mount are in the order in which they can be written. Secrets, policies, identities, tokens and leases are not here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Turns responses into properties that are equal if they mean the same."""
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 from collections.abc import Container, Iterable, Mapping

@@ -1,7 +1,5 @@
 """What the import's manifest records about a token or a lease, so that a stopped Vault's state is known."""
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

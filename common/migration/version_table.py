@@ -4,8 +4,6 @@ A route is a mount type and a path, with "*" for a name, such as "ssh/roles/*". 
 absence means something other than Holdfast's default. `test_vault_versions.py` finds those with the real programs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any

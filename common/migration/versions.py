@@ -1,7 +1,5 @@
 """The version of a migration's source or target, and the versions that the tests cover."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The file in which a resolver's addresses survive a restart. It is a cache: a missing or damaged one is ignored."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import json

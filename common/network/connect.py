@@ -1,7 +1,5 @@
 """Opens outbound TCP connections: looks the name up, races its addresses, and sets keepalive."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Errors that name the step at which connecting failed. They quote no name and no address."""
 
-from __future__ import annotations
-
 
 class StepFailed(OSError):
     """A connection was not established, so no request was sent."""

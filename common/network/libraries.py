@@ -1,7 +1,5 @@
 """Makes urllib3, which the clouds' SDKs use, and gRPC connect like everything else."""
 
-from __future__ import annotations
-
 import math
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Connects to the first of a name's addresses that responds (RFC 8305)."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

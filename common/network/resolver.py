@@ -1,7 +1,5 @@
 """Resolves host names, and falls back to the last good addresses while lookups fail or are slow."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

@@ -6,8 +6,6 @@ equal assumptions mean no change, and any other assumption of the draft means "u
 the groups, so the log is searched again for them only if a deciding rule has such a condition.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import enum

@@ -7,8 +7,6 @@ Policy names repeat across namespaces, so an entry records its token's namespace
 a line is cached with the token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any

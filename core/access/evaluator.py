@@ -1,7 +1,5 @@
 """Evaluates compiled policies for a request that is not being served, and of which some details may be unknown."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ An engine that denies requests itself supplies the denial as a predicate (`plugi
 loaded once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing

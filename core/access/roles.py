@@ -4,8 +4,6 @@ Each method stores these in its own way, so they are found through the paths tha
 handlers. That covers plug-ins too.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reports what a token's policies allow and what the token did, even after it was revoked."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ A request checks a bounded number of records and returns a cursor. The cursor is
 that the caller may be unable to list. Like a list, the reads are not validated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import AsyncGenerator, Callable, Sequence

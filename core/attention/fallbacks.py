@@ -1,7 +1,5 @@
 """Turns the fallbacks that the nodes are using into attention items."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from datetime import datetime

@@ -4,8 +4,6 @@ The position is kept in memory, so a new leader repeats an unfinished scan. A sm
 no index. Its size is checked again after `RECORDS_MIN` writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Runs the attention checks of a mount or of the leases, for both the report and the gauges."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime

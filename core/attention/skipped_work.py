@@ -1,7 +1,5 @@
 """The stored list of items that periodic tasks are skipping, from which every node reports them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

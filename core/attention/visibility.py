@@ -1,7 +1,5 @@
 """Decides which items of `sys/attention` a caller may see."""
 
-from __future__ import annotations
-
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.attention import Subject

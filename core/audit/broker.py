@@ -5,8 +5,6 @@ response is sent. If devices are enabled and none stores an entry in time, the r
 dead device causes no delay while another one works.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol

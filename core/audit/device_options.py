@@ -5,8 +5,6 @@ plaintext between two control characters that JSON never contains. Every device 
 whole span.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, NamedTuple
 

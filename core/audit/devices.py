@@ -15,8 +15,6 @@ recovery. It also stays if its devices have been replaced by the time the member
 does not cancel the transfer, because a device may accept small test entries and still reject requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """`sys/audit` manages audit devices; `sys/audit-hash` and `sys/audit-verify` help to check their logs."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ As in Vault, paths and parameter names are in plaintext, because the log is usel
 number in the request and response, the token and its accessor are HMACs.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """HMACs of the sensitive values in audit entries, and the audit key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import Any, NamedTuple

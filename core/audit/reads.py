@@ -1,7 +1,5 @@
 """The audit entries of a batch of reads: the same lines as AuditTrail's, delivered together and in request order."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 
 from holdfast.common.tracebacks import drop_traceback

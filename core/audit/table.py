@@ -1,7 +1,5 @@
 """The table of enabled audit devices: one record, `local/audit/devices`. Performance secondaries have their own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

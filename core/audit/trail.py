@@ -1,7 +1,5 @@
 """Builds and records the audit entries of one request."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable, Sequence, Set
 from datetime import datetime

@@ -7,8 +7,6 @@ The `Hasher` carries the mode, so everything that is cached by hasher is kept ap
 declares as numeric parameters are readable.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -4,8 +4,6 @@ A worker writes its own chain for each device. The main process records the star
 the same device, and `holdfast audit verify` compares those events with the lines that it is given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -5,8 +5,6 @@ time, the page ends where that node stopped. Gaps come from failed peer calls, t
 chain's sequence numbers at the ends of each file. MACs are not verified; `holdfast audit verify` does that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Mapping, Sequence

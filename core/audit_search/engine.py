@@ -1,7 +1,5 @@
 """`sys/audit-search`: finds and counts the audit entries of a namespace on all nodes."""
 
-from __future__ import annotations
-
 import ipaddress
 import math
 from collections.abc import Mapping, Sequence

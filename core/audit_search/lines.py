@@ -1,7 +1,5 @@
 """Parses audit log lines, and decides whether they match a filter."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Mapping
 from functools import lru_cache

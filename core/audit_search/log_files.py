@@ -5,8 +5,6 @@ in which they were written. A response or an event is written just after the tim
 when that part of the file was written. A request's line can be written much later, together with its response.
 """
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import heapq

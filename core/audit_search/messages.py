@@ -3,8 +3,6 @@
 Times are strings in the audit log's format, which sort chronologically. None of these objects is stored.
 """
 
-from __future__ import annotations
-
 import enum
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Searches this node's audit log in a scanner process, for this node or for a peer."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

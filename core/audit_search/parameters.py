@@ -1,7 +1,5 @@
 """The parameters and response fields that audit search and access analysis share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any

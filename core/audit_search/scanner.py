@@ -11,8 +11,6 @@ match. Lines are in write order, not time order: positions are dated by response
 promptly, and the scan starts 5 s after the period (100 s for request lines).
 """
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import os

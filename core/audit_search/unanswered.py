@@ -5,8 +5,6 @@ request in its own file, and the response is in the node's file, so they can als
 paired by their bytes, and only a request without a response is parsed.
 """
 
-from __future__ import annotations
-
 from holdfast.core.audit_search.messages import shift
 
 TIME = slice(len('{"time":"'), len('{"time":"2026-03-22T02:24:06.945319000Z'))

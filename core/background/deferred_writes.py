@@ -4,8 +4,6 @@ An engine may declare one `deferrable_folder` of uniquely named records that no 
 issued certificates. A request that only adds records there does not need the primary. The leader sends them later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec

@@ -1,14 +1,10 @@
 """Keeps what a background job has derived from a storage folder, until a record in that folder changes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.background.mount_index import MountIndex
-
-T = TypeVar("T")
 
 
 class FolderCache:
@@ -22,7 +18,7 @@ class FolderCache:
         consensus.subscribe(self._applied)
         index.on_clear(self._results.clear)
 
-    async def get(self, folder: bytes, name: Hashable, compute: Callable[[], Awaitable[T]]) -> T:
+    async def get[T](self, folder: bytes, name: Hashable, compute: Callable[[], Awaitable[T]]) -> T:
         """Return a result that depends only on the records below the storage key `folder`."""
         self._lengths.add(len(folder))
         self._used.add(folder)

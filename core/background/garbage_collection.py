@@ -4,8 +4,6 @@ The write that disables a mount or deletes a namespace also lists its storage pr
 prefix is removed from that list once it is empty, so the work survives crashes and leader changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Protocol
 

@@ -6,8 +6,6 @@ The leader sweeps expired tokens hourly, on becoming leader, and after a disable
 one transaction and deletes in another, so that tokens in use cause no conflicts.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 from datetime import datetime

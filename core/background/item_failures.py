@@ -4,13 +4,11 @@ Failures live in the leader's memory, because a failed step commits nothing. A n
 them again. `ItemFailures.publish` stores a bounded copy for `sys/attention`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from itertools import islice, zip_longest
-from typing import NamedTuple, TypeVar, TypeVarTuple
+from typing import NamedTuple
 
 import structlog
 
@@ -20,9 +18,6 @@ from holdfast.core.plugin import records
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 RETRY_S = 60.0
 RETRY_AFTER_TIMEOUT_S = 600.0
@@ -132,7 +127,7 @@ class StepItems:
     was_interrupted: bool = False
     """Whether the step was cancelled within an item."""
 
-    async def attempt(
+    async def attempt[*Arguments, T](
         self, txn: Transaction, path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments
     ) -> T | None:
         """Implement `PeriodicContext.attempt`."""

@@ -1,7 +1,5 @@
 """All namespaces and mount tables in the leader's memory, so that background jobs read only what has changed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -11,8 +11,6 @@ Run times are not stored: a new leader runs all tasks once. Rejected: storing th
 mount); an initialization hook (a mount creates what it needs on first use).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,12 +1,10 @@
 """Counts the records below storage folders. After the first count, only the changed keys are looked up."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.background.mount_index import MountIndex
@@ -15,7 +13,6 @@ from holdfast.storage.transaction import Reader
 CHANGED_MAX = 20_000
 """The limit on the changed keys of all folders. The folder that exceeds it is listed again."""
 
-G = TypeVar("G", bound=Hashable)
 
 _PAGE = 125
 
@@ -107,7 +104,7 @@ class RecordCounts:
             raise
         return folder.count()
 
-    async def count_groups(
+    async def count_groups[G: Hashable](
         self, reader: Reader, parent: bytes, read_group: Callable[[bytes], Awaitable[G | None]]
     ) -> Counter[G]:
         """Return the number of records in each group. Do not also call `count` for the same folder.

@@ -3,8 +3,6 @@
 An engine otherwise reads only the entries that are due. The position is kept in memory, so each new leader starts over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import structlog

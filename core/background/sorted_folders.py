@@ -1,7 +1,5 @@
 """Keeps large folders sorted for periodic tasks, which would otherwise decrypt a whole time index in each period."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.cluster.raft.consensus import Consensus

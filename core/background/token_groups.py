@@ -1,7 +1,5 @@
 """Counts tokens by auth method and by initial TTL. After the first count, the leader reads only changed tokens."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -6,8 +6,6 @@ conflict, and older releases would not update them. Counts are updated from the 
 attention are kept for as long as their folder is unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

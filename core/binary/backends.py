@@ -1,7 +1,5 @@
 """The plugins of the leader's mounts: sets each new process up for its mount, and calls it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The gRPC services that a plugin calls: its storage and the system view."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -17,7 +15,7 @@ from holdfast.proto.v1 import plugin_backend_pb2 as pb
 VAULT_VERSION = "1.21.0"
 _PERFORMANCE_SECONDARY, _REPLICATION_DISABLED = 2, 0
 
-_Method = tuple[Any, Callable[[Any], Awaitable[Any]]]
+type _Method = tuple[Any, Callable[[Any], Awaitable[Any]]]
 """The class of a method's argument, and its implementation."""
 
 

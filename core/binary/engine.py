@@ -1,7 +1,5 @@
 """The engine that stands for every binary plugin, as a secrets engine and as an auth method."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial

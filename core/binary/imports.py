@@ -1,7 +1,5 @@
 """The plugin mounts of a Vault snapshot: their records at `sys/import/plugin-storage`, and their first start."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from contextlib import aclosing

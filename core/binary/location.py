@@ -1,7 +1,5 @@
 """Where a plugin mount is, and the requests that are sent to it."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Starts the plugins of a `BinaryEngine` within a request, whose warnings then name those that do not run."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any

@@ -1,10 +1,7 @@
 """A plugin's storage: confined to its mount, and usable only while its process is the mount's current one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 from urllib.parse import unquote
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
@@ -19,8 +16,6 @@ _WRITE_S = 10.0
 _ATTEMPTS_MAX = 8
 _ESCAPED = re.compile(r"[%\x00-\x1f\x7f-\x9f]|^\.(?=\.?\Z)")
 _REPLACED = "this plugin process no longer serves its mount: retry the request"
-
-T = TypeVar("T")
 
 
 def record_path(key: str) -> str:
@@ -126,11 +121,11 @@ class PluginStorage:
             raise Unavailable(_REPLACED)
         return txn
 
-    async def update(self, change: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def update[T](self, change: Callable[[Transaction], Awaitable[T]]) -> T:
         """Commit a change while the process owns the mount, and return its result. Raises Unavailable or Conflict."""
         return await self._commit(change, self.transaction)
 
-    async def _commit(
+    async def _commit[T](
         self, change: Callable[[Transaction], Awaitable[T]], begin: Callable[[], Awaitable[Transaction]]
     ) -> T:
         """Evaluate a change until it is applied. Any write conflicts with a key rotation, as after a promotion."""

@@ -1,7 +1,5 @@
 """The system view: what a plugin may ask about its mount and its namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Translates a plugin's replies into responses and errors, as Vault does. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

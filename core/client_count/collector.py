@@ -1,7 +1,5 @@
 """Collects the clients of one process in memory, and passes each on once a month."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

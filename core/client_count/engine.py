@@ -1,7 +1,5 @@
 """`sys/internal/counters/config` and `sys/internal/counters/activity`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 

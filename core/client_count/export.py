@@ -1,7 +1,5 @@
 """Exports each client of a period once, with its entity as it is now, in Vault's JSON and CSV formats."""
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Resolves the namespaces and auth methods of stored clients, which may have been moved or deleted since."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from holdfast.core.mounts.built_in import built_in_mounts

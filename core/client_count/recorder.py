@@ -1,7 +1,5 @@
 """The leader's part: stores the clients that all processes send, and deletes the months that are not retained."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

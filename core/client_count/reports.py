@@ -1,7 +1,5 @@
 """Builds Vault's reports of distinct clients by namespace, auth method and month."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any

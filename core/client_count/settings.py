@@ -1,7 +1,5 @@
 """The stored settings, and the calendar months that they select."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import msgspec

@@ -4,8 +4,6 @@ A month's folder has a marker for each client, which makes adding idempotent, an
 that a report reads few records. Only the last page changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Sequence

@@ -4,8 +4,6 @@ These subclasses replace only the inputs that a dry run lacks, and the parts tha
 to the classes that decide real requests.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from dataclasses import dataclass, field

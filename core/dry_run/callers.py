@@ -1,7 +1,5 @@
 """Finds or builds the token of a hypothetical request."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from datetime import datetime

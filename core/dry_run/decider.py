@@ -1,7 +1,5 @@
 """Decides one hypothetical request, and names the cause if it would fail."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import partial

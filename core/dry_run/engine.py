@@ -1,7 +1,5 @@
 """`sys/import/dry-run/`: decides batches of hypothetical requests, and hashes values with Vault's audit salts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

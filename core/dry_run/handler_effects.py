@@ -4,8 +4,6 @@ The object of such an effect comes from hashed parameters or from stored data. S
 might restrict the effect supplies objects that it matches, and the effect is decided for those.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The parameters that describe a hypothetical request, and the result of deciding it."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Restates a request for an entity or group with its stored name or ID, which is what the handler checks."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.identity import identity_prefix

@@ -1,15 +1,10 @@
 """Backpressure from consensus to the queue of logins, so that a node starts no more of them than it can commit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from holdfast.core.fairness.limit import Limit
-
-T = TypeVar("T")
 
 COMMITTING_MAX = 64
 
@@ -24,7 +19,7 @@ class LoginBacklog:
         self._counted_until: OrderedDict[object, float] = OrderedDict()
         self.limit = Limit("committing_logins", COMMITTING_MAX, self._counted_until.__len__)
 
-    async def track(self, commit: Awaitable[T]) -> T:
+    async def track[T](self, commit: Awaitable[T]) -> T:
         """Await the commit of a login."""
         self._counted_until[commit] = asyncio.get_running_loop().time() + COUNTED_S
         if len(self._counted_until) == COMMITTING_MAX:

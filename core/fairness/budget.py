@@ -1,7 +1,5 @@
 """The budget for the bytes that clients make a node hold, and each call's account with it. See DESIGN.md."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Callable

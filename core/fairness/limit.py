@@ -1,7 +1,5 @@
 """Makes limits visible: one registry in each process feeds the metrics and `sys/capacity`."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Decides which tenant gets the next slot of a resource, and which is rejected. A pure state machine; see DESIGN.md."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator

@@ -1,7 +1,5 @@
 """A semaphore that is fair among tenants."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """Sums to which all processes of a node contribute."""
 
-from __future__ import annotations
-
 import hashlib
 
 CELL_BYTES = 8

@@ -1,7 +1,5 @@
 """`identity/entity-alias`: maps a name in an auth method to an entity, as in Vault."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -3,11 +3,8 @@
 Like that of `sys/mounts`, their view is the namespace's core prefix, which holds both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import Alias
@@ -23,8 +20,6 @@ from holdfast.storage.view import View, transaction_of
 
 IDENTITY_NAME = "identity"
 
-T = TypeVar("T")
-
 
 class _SubView:
     """A view of a sub-prefix of another view."""
@@ -39,7 +34,7 @@ class _SubView:
     async def probe(self, path: str) -> bool:
         return await self._view.probe(f"{self._prefix}/{path}")
 
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T:
         return await self._view.parsed(f"{self._prefix}/{path}", parse)
 
     def put(self, path: str, value: bytes) -> None:

@@ -1,7 +1,5 @@
 """`sys/internal/counters/entities`: the number of entities in the cluster."""
 
-from __future__ import annotations
-
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.namespaces.table import stored_namespaces

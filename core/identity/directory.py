@@ -22,13 +22,11 @@ factor/<entity>/<method>             an entity's MFA secret (`mfa/factors.py`)
 Every index entry is written in the same batch as its record. Two names that differ only in case cannot coexist.
 """
 
-from __future__ import annotations
-
 import hashlib
 import string
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
-from typing import Literal, TypeVar
+from typing import Literal
 from uuid import UUID
 
 import msgspec
@@ -58,8 +56,6 @@ GROUP_ALIAS_TAKEN = "combination of mount and group alias name is already in use
 
 _GROUP_MEMBERSHIPS = ("updated", "modify_index", "entities_written", "parents")
 """What changes in a group's record when it gets or loses an entity or a parent."""
-
-_Stored = TypeVar("_Stored", Entity, Group)
 
 
 class Directory:
@@ -208,7 +204,9 @@ class Directory:
                 self._view.delete(f"entity-groups/{entity.id}")
         self._view.put(path, encode(await self._with_settings_revision(path, entity, ("groups",))))
 
-    async def _with_settings_revision(self, path: str, record: _Stored, memberships: Sequence[str]) -> _Stored:
+    async def _with_settings_revision[Stored: (Entity, Group)](
+        self, path: str, record: Stored, memberships: Sequence[str]
+    ) -> Stored:
         """Note since when only these attributes have changed, so that a failover takes nothing else for unsent."""
         revision: int | None = None
         if await self.feature_level() >= FeatureLevel.V0_9 and (encoded := await self._view.get(path)) is not None:

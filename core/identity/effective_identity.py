@@ -4,8 +4,6 @@ The entity and its groups are read in the request's transaction, so disabling th
 conflicts with writes in flight. The result is cached until one of those records changes.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from operator import attrgetter
 

@@ -3,8 +3,6 @@
 An entity or group has two canonical paths, by ID and by name, and both restrict it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`identity/`: entities, groups, their aliases and lookups, MFA, identity tokens and the OIDC provider."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 
 from holdfast.core.identity import effects, entities, fields, groups, imports

@@ -1,7 +1,5 @@
 """`identity/entity`: create, read, update, merge and delete entities, as in Vault."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parameter types for entities, aliases and groups, and the response format of aliases."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """`identity/group` and `identity/group-alias`: groups, their members and their aliases, as in Vault."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

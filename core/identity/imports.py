@@ -4,8 +4,6 @@ The size limits of the public API do not apply. Vault has other limits, and leav
 drop a policy that denies access.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

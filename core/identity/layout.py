@@ -1,7 +1,5 @@
 """Finds the entity, group, membership or OIDC object that a record of the identity store belongs to."""
 
-from __future__ import annotations
-
 from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Settings
 from holdfast.core.identity.records import Entity, Group
 from holdfast.core.plugin.internal.layout import Layout, Load, ObjectKind, Owner

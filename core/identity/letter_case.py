@@ -4,8 +4,6 @@ Vault's API matches names in any case in Vault mode. gRPC matches them exactly, 
 nothing succeeds, so the caller would otherwise believe that the object does not exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.core.identity.records import Entity, Group

@@ -1,7 +1,5 @@
 """List responses of the identity store, in Vault's format."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from typing import Any
 

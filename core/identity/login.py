@@ -1,7 +1,5 @@
 """Resolves a login to its entity, creating the entity and its alias at the first login."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 

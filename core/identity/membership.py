@@ -3,8 +3,6 @@
 An entity lists its groups; a group lists its member groups and its parents.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 

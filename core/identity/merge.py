@@ -7,8 +7,6 @@ The survivor records the others' names, so that a resource policy that denies on
 A merge finds MFA secrets by listing them, so it conflicts with a concurrent enrollment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 A name may come from a claim that its owner chose, and two entities may have the same one. Nothing may decide by it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any

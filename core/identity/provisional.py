@@ -4,8 +4,6 @@ A provisional entity is stored in a local identity store, and has one alias and 
 It is later moved to the shared store under the same id, so disabling the entity also stops its earlier tokens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """The stored entities, aliases and groups, and their limits. `directory.py` describes the storage layout."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from datetime import datetime

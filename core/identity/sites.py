@@ -7,8 +7,6 @@ cluster/<site>             the local data has aliases of this site
 alias/<site>/<alias ID>    one of them
 """
 
-from __future__ import annotations
-
 from holdfast.cluster.seal.records import decode_config
 from holdfast.core.identity.records import Alias
 from holdfast.core.mounts.scope import Scope

@@ -3,8 +3,6 @@
 The indexes are never copied. Their changes only show which aliases and memberships the other history changed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable

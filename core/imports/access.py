@@ -1,7 +1,5 @@
 """Decides who is served during an import, and who may use the operations that declare `imports`."""
 
-from __future__ import annotations
-
 from holdfast.core.imports.state import IMPORT_PATH, ImportState, Phase
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unavailable

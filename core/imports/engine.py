@@ -1,7 +1,5 @@
 """`sys/import`: begins, finishes and activates the import of a Vault snapshot."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """`sys/import/findings`: what an import left out or withheld, so that verification needs no copy of its report."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT

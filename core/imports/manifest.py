@@ -3,8 +3,6 @@
 A rollback to Vault deletes there what the manifest lists and this cluster no longer has, and nothing else.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.common.migration.versions import MANIFEST_KEY

@@ -6,8 +6,6 @@ Requests and background jobs read the record in their own transactions, so a cha
 flight and invalidates cached authorization decisions on every node.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable
 

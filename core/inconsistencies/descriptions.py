@@ -1,7 +1,5 @@
 """Describes an inconsistency in an operator's terms: its namespace, its mount, and what can be done."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Which repairs a report allows, and the copies that make each of them reversible."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

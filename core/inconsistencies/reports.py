@@ -4,8 +4,6 @@ A report ends when one of its records changes. If the problem remains, the next 
 Earlier releases never read this prefix, so it needs no feature level.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 

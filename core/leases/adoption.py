@@ -1,7 +1,5 @@
 """Adopts a lease from a history that a restore or a failover replaced."""
 
-from __future__ import annotations
-
 from msgspec import UNSET
 from msgspec.structs import replace
 

@@ -3,8 +3,6 @@
 Imported leases belong to Vault again, so they are neither listed nor revoked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from datetime import datetime, timedelta

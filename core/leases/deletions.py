@@ -1,7 +1,5 @@
 """Attempts the obligations of mounts within the request that removes them, and settles the remaining ones."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

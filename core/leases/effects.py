@@ -3,8 +3,6 @@
 This includes `sys/leases` and Vault's legacy paths such as `sys/revoke`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes

@@ -1,7 +1,5 @@
 """Remembers which queues are empty, because listing one skips the tombstones of all its former entries."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.storage.keys import KeyClass

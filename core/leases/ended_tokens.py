@@ -3,8 +3,6 @@
 These are unusable from the moment of revocation, which also queues the token. The queue is processed in bounded steps.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from datetime import datetime

@@ -4,8 +4,6 @@ IDs and prefixes are relative to the request's namespace. Handlers receive the w
 revocation call the engines that issued the leases.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

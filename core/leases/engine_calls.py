@@ -1,12 +1,9 @@
 """Calls the lease hooks of secrets engines with a timeout. Any failure becomes EngineFailed, without its message."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TypeVar
 
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
@@ -42,9 +39,6 @@ from holdfast.proto.errors import (
     Unreachable,
 )
 from holdfast.storage.transaction import Transaction
-
-C = TypeVar("C")
-R = TypeVar("R")
 
 _CAUSES: Mapping[type[HoldfastError], str] = {
     Unreachable: "the mount's database or service is down or cannot be reached; check that it runs, and its address",
@@ -172,7 +166,7 @@ class LeaseHooks:
             mount_view=entry.mount_view,
         )
 
-    async def _call(
+    async def _call[C, R](
         self,
         function: Callable[[C, StorageView], Awaitable[R]],
         context: C,

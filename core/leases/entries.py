@@ -1,7 +1,5 @@
 """The stored lease entry."""
 
-from __future__ import annotations
-
 import enum
 from datetime import datetime, timedelta
 

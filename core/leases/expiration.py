@@ -3,8 +3,6 @@
 `expiration_manager.py` then calls the engines to revoke the marked leases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

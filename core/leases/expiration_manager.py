@@ -9,8 +9,6 @@ so with a backlog they fetch 1,000 due leases at a time and pending revocations 
 second is halved. Metrics report the queue's length and age.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

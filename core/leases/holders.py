@@ -1,7 +1,5 @@
 """Determines whether the token that owns a lease is still valid, and when it expires."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

@@ -1,7 +1,5 @@
 """`sys/leases/import`: stores the leases of a Vault snapshot under their original IDs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the irrevocable leases that are due for another revocation attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

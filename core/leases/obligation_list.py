@@ -1,7 +1,5 @@
 """`sys/leases/obligations`: the external objects that no secret's lease covers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime
 
@@ -20,7 +18,7 @@ from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.names import paced, scan
 from holdfast.storage.transaction import Transaction
 
-_Item = dict[str, str]
+type _Item = dict[str, str]
 
 
 class ObligationList:

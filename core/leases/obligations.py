@@ -4,8 +4,6 @@ Each becomes a lease that is already marked. Like any other, it is retried and r
 from garbage collection, survives a restore, and can be discarded by force.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from contextlib import suppress

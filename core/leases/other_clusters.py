@@ -4,8 +4,6 @@ The request revokes only this cluster's leases. Revoking everywhere was rejected
 region, and that must not end the credentials of the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Protocol

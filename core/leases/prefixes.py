@@ -3,8 +3,6 @@
 A move changes no lease, so those from before a move are found through the index by mount.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 

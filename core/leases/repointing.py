@@ -7,8 +7,6 @@ previous-servers/<n>         in the mount: a `Repointing`, retained like a delet
 local/repointed/<UUID>.<n>   how far this cluster has listed its leases
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the lease that an ID names. An ID is relative to its namespace, and does not say which one that is."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds out which deleted connections this cluster's leases still need (`plugin/helpers/deleted_connections.py`)."""
 
-from __future__ import annotations
-
 from holdfast.common import json_codec
 from holdfast.core.leases import store
 from holdfast.core.leases.store import LEASES_PREFIX

@@ -4,13 +4,11 @@ If an engine touches only its view, many leases are revoked in one transaction; 
 retried individually afterwards. Other engines may revoke a batch in one call and report a result per lease.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import msgspec
 import structlog
@@ -34,8 +32,6 @@ from holdfast.storage.inconsistency import (
     checked,
 )
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 ROOM_BYTES = MAX_BATCH_BYTES // 2
 """The bytes after which a revocation transaction takes on no further lease."""
@@ -249,7 +245,7 @@ class Revoker:
             return True
         return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=PROPOSE_S), Conflicted)
 
-    def _checked(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+    def _checked[T](self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
         return checked(txn, work, self._runtime.on_inconsistent)
 
     def _transaction(self) -> Transaction:

@@ -5,8 +5,6 @@ been ahead. Instead each job increments a generation counter, each lease stores 
 and the counter is a precondition of issuing a lease.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 

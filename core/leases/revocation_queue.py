@@ -4,8 +4,6 @@ Namespaces and their mounts have fair shares, so a hanging external system delay
 A mount's explicit revocations and its expiries are scheduled like two mounts that take turns in one share.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

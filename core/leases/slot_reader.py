@@ -4,8 +4,6 @@ Each folder above the slots is listed from storage once. A commit adds the folde
 found empty is removed. A listing therefore has every folder with a lease, and may have some without.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.core.leases.store import LEASES_PREFIX

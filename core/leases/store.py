@@ -14,8 +14,6 @@ generation                     the number of prefix revocations so far; absent f
 All records are under `local/lease/`, because leases belong to one cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Revokes leases within a client's request. A lease that fails does not prevent the revocation of the others."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ Storage keys are encrypted, so listings have no useful order. Each level of this
 (days: one per day ahead), however many leases there are.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 SLOT_S = 5

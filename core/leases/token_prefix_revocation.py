@@ -10,8 +10,6 @@ token-cleanup-cursor              the scan's position. It is separate, so that a
 Below feature level 3, see `token_prefix_scan.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -4,8 +4,6 @@ Older nodes know only that a deleted token is invalid, so the request scans the 
 responds. It also stores a job in the format of those releases, with which any leader finishes an interrupted scan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from functools import partial

@@ -4,8 +4,6 @@ A tombstone is stored below the removed storage prefix, so the garbage collectio
 other records, after the last lease in any cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -7,8 +7,6 @@ Performance secondaries revoke their own leases when they see the removal, and a
 A secondary waits until the primary has deleted the mounts' records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence

@@ -3,8 +3,6 @@
 This is only a hint. Each lease is read again when it is checked, and one that is missed here is found after its slot.
 """
 
-from __future__ import annotations
-
 import math
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Revokes the wrapping tokens under a prefix of leases. In Vault, each has a lease at the path that returned it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

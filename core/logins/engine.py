@@ -1,7 +1,5 @@
 """`sys/locked-users`: list and unlock users who are locked out after failed logins, as in Vault."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
 from typing import Any

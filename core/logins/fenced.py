@@ -4,8 +4,6 @@ The entity is resolved as usual, with its groups, and the writes are then discar
 so every restriction applies. That token never leaves the node, and authenticates a single request.
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime
 

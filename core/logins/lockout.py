@@ -18,8 +18,6 @@ anyone could lock machines out, and a generated secret ID cannot be guessed. The
 the threshold.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections import OrderedDict

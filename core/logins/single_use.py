@@ -6,8 +6,6 @@ The records are local to the cluster, so a secondary completes logins without it
 expired records, which bounds their number without background work.
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Issues the token for a login, applying the auth method's parameters and the mount and system limits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """`sys/managed-keys/pkcs11`: registers keys of the nodes' HSM, as in Vault."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Decides who is an operator of a managed key, and which of a mount's `allowed_managed_keys` are grants."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The parameters of `sys/managed-keys/pkcs11/NAME`, with Vault's names, and the key that they describe."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 They are not destroyed, because a snapshot can bring the mount back, but not the keys.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from holdfast.core.plugin import StorageView

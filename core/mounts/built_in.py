@@ -3,8 +3,6 @@
 Built-in mounts are not in the mount table. The tuning is a separate record, which exists only once it was changed.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from uuid import NAMESPACE_URL, uuid5
 

@@ -4,8 +4,6 @@ The named path is tried first. Ciphertext is authenticated, so trying several mo
 is not true of other engines. Rewriting the secrets was rejected: a move cannot reach other clusters' local mounts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from holdfast.core.mounts.table import Mount, MountTable

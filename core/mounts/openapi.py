@@ -4,8 +4,6 @@ Paths are below `/v1`, with Vault's HTTP mapping: GET reads, GET with `list=true
 patches and DELETE deletes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Generates path help, as text and as structured data, from an engine's declarations."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Mapping, Sequence
 from typing import Any

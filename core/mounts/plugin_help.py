@@ -3,8 +3,6 @@
 The description is stored with the mount, because the plugin runs only on the leader.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

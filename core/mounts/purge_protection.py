@@ -1,7 +1,5 @@
 """Prevents the removal of a mount or namespace that holds objects under an Azure vault's purge protection."""
 
-from __future__ import annotations
-
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.plugin.helpers.azure_vault import is_protected_vault

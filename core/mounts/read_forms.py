@@ -5,8 +5,6 @@ request in Vault mode, and admission chooses between that error and a denial. A 
 therefore leaves the secret that has the folder's name.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from holdfast.core.request import Operation

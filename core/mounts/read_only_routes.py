@@ -4,8 +4,6 @@ Such a request takes the read path, and a follower first waits for a read barrie
 loses a round trip to the leader, so the whole pattern must match.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from holdfast.core.mounts.paths import Pattern

@@ -4,8 +4,6 @@ Resolving needs the tables of namespaces and mounts, but no engine. The process 
 it, even if it is a worker or the request is served by a leader of another release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.core.mounts.paths import Pattern

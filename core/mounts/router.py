@@ -4,8 +4,6 @@ System mounts such as `sys/` and `auth/token/` are not in the mount table. They 
 their storage location is fixed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -5,8 +5,6 @@ use the same names below `shared/ns/<uuid>/` and `local/ns/<uuid>/`, so deleting
 that stores per-namespace data gets its prefix from the scope and never builds one itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 ROOT_ID = "root"

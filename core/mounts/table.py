@@ -7,12 +7,10 @@ an old path starts empty.
 The record omits default values, to fit 10,000 mounts. The defaults of `Mount` and `MountConfig` must never change.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Protocol, TypeVar
+from typing import Protocol
 from uuid import UUID
 
 import msgspec
@@ -41,8 +39,6 @@ AUTH_PREFIX = "auth/"
 
 BINARY_TYPE = "binary:plugin"
 """The type of every mount that a binary plugin serves. No engine and no client can use this name."""
-
-T = TypeVar("T")
 
 
 class Kind(enum.StrEnum):
@@ -288,7 +284,7 @@ async def mark_used(txn: Transaction, scope: Scope, path: str) -> None:
 
 
 class _ParsingView(Protocol):
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T: ...
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T: ...
 
 
 async def mount_table_in(view: _ParsingView) -> MountTable:

@@ -10,8 +10,6 @@ fields in `audit_non_hmac_*_keys` are recorded in plaintext; a request rejected 
 In both modes, the login page offers such an auth method first (`sys/internal/ui/login-methods`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Handles parameters that Vault clients send but an operation does not declare: ignore, warn or reject."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

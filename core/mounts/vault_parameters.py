@@ -10,8 +10,6 @@ gRPC rejects an undeclared parameter. Vault's API must ignore them, because its 
 versions and editions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 

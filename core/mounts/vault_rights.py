@@ -3,8 +3,6 @@
 tests/integration/core/test_vault_rights.py compares the result with a real Vault, for every path that both serve.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 Locking returns an unlock key once and stores only its hash. A root token can unlock without the key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Sequence

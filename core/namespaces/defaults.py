@@ -1,7 +1,5 @@
 """The initial data of every namespace, including the root."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from holdfast.core import tokens

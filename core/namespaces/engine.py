@@ -4,8 +4,6 @@ Deleting removes the namespace from the table, which immediately stops its reque
 `background/garbage_collection.py` deletes the data under its two prefixes later.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The record exists as long as the namespace does. A request that enables a mount 
 check whether a child namespace already has the mount's name.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 import msgspec

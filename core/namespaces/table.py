@@ -3,8 +3,6 @@
 Without the record, only the root exists. Custom metadata is stored separately (`records.py`) to keep the table small.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """`sys/network-rules`: a namespace's rules, the report of denials, and break-glass access."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -22,8 +22,6 @@ machine would replace a quorum of share holders); a stored cluster-wide report (
 suspension at a performance secondary without its primary (the primary could neither list nor end it).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 

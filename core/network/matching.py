@@ -1,7 +1,5 @@
 """Finds network rules whose path can never match a request."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from holdfast.core.mounts.paths import Pattern

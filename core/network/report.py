@@ -6,8 +6,6 @@ so the report predicts the effect of promoting. A change that would lock its aut
 rejected.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import datetime
 from typing import Any

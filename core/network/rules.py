@@ -5,8 +5,6 @@ CIDR lists: `allowed` is enforced, and `staged` only reports what it would deny.
 applies, as do the rules of its ancestors. The root's record also holds the break-glass state.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 It does not matter whether an event was withheld meanwhile, because the gap would then reveal a hidden write.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple

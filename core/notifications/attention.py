@@ -1,7 +1,5 @@
 """Reports the subscriptions that deliver nothing in `sys/attention`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """What a chat is told: one sentence for each change."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from urllib.parse import quote
 

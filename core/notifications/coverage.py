@@ -5,8 +5,6 @@ caller, so they name no path but the filter's: a mount counts only if one of the
 pattern is quoted only if the filter spells out its mount and the pattern covers the filter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Iterable, Sequence

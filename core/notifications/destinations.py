@@ -1,7 +1,5 @@
 """Decides which URLs and addresses the root namespace allows."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import socket

@@ -1,7 +1,5 @@
 """`sys/notifications`: a namespace's subscriptions, and the destinations that the root namespace allows."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta

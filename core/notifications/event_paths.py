@@ -1,7 +1,5 @@
 """Where events occur, and examples of those that both a filter and a policy's pattern match. No secret is read."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Applies a subscription's filters. They grant nothing: see `rights.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.common.globs import matches_glob

@@ -8,8 +8,6 @@ is created again, or moved back, has a new time, and the subscription has the ol
 time (`account_of_login`), so the leader stores the loss when it notices it.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The stored records of messages. `records.py` has their paths."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from datetime import datetime

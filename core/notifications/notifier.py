@@ -1,7 +1,5 @@
 """The job that runs on every node: a follower only keeps the latest writes, and the leader records and sends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection

@@ -1,11 +1,9 @@
 """The messages that wait, and what the leader must still store of them. It does no I/O after `load`."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -16,8 +14,6 @@ from holdfast.core.plugin import FeatureLevel, records
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
-
-R = TypeVar("R")
 
 MESSAGES_MAX = 10_000
 
@@ -209,7 +205,7 @@ class Outbox:
             if self._writes[path] is record:
                 del self._writes[path]
 
-    async def _load_folder(self, txn: Transaction, folder: str, kind: type[R]) -> dict[str, R]:
+    async def _load_folder[R](self, txn: Transaction, folder: str, kind: type[R]) -> dict[str, R]:
         found, damaged = await load_folder(txn, folder, kind)
         self._writes |= dict.fromkeys(f"{folder}/{name}" for name in damaged)
         return dict(found)

@@ -1,7 +1,5 @@
 """Admits a subscription's owner to the routes of the selected types, as if a token of the owner sent the requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The stored records that describe a subscription's owner."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import UNSET, UnsetType

@@ -1,7 +1,5 @@
 """The API's checks of a subscription's owner."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace

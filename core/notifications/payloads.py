@@ -1,7 +1,5 @@
 """The body and the headers of a message (https://www.standardwebhooks.com/)."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

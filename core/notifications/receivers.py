@@ -1,7 +1,5 @@
 """The API's settings that decide who receives messages: the allowed destinations, and a subscription's receiver."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace

@@ -1,12 +1,9 @@
 """Turns the writes of the log into waiting messages, and stores them with the position that it has reached."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -30,8 +27,6 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.inconsistency import TornRead, checked_job, isolated
 from holdfast.storage.keyring import UnknownTerm
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 STORE_INTERVAL_S = 1.0
 """How often changes are stored that are not urgent. A new leader repeats the deliveries of this time."""
@@ -263,7 +258,7 @@ class Recorder:
         if not isinstance(await consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Applied):
             raise Conflict("the state of the notifications changed while it was being stored")
 
-    def _run_job(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+    def _run_job[T](self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
         return checked_job(txn, work, self._services.runtime.on_inconsistent)
 
 

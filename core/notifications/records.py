@@ -11,8 +11,6 @@ local/outbox/progress/<subscription ID>               `Progress`
 local/outbox/attention/<digest>                       `AnnouncedItem`
 """
 
-from __future__ import annotations
-
 import enum
 from datetime import datetime
 

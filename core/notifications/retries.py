@@ -1,7 +1,5 @@
 """What an attempt's result says about the next attempt, and about dropping the message. It does no I/O."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The survey's look at the owners, which stores the warnings that `list` and `sys/attention` show."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

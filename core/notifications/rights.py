@@ -1,9 +1,7 @@
 """Decides what a subscription's owner could see now, with the checks of the event stream and of `sys/attention`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from holdfast.core.attention.visibility import Visibility
 from holdfast.core.notifications.coverage import Coverage
@@ -20,8 +18,6 @@ from holdfast.proto.errors import Conflict
 from holdfast.storage.cache import CachedValue
 from holdfast.storage.inconsistency import TornRead
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 NOT_ENTITLED = Loss.RIGHTS.text
 
@@ -144,7 +140,7 @@ class OwnerRights:
 
         return await self._ask(subscription, lambda access: self._read(lambda txn: select(access, txn)))
 
-    async def _read(self, work: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def _read[T](self, work: Callable[[Transaction], Awaitable[T]]) -> T:
         """Run work on one state. Raises TornRead."""
         txn = self._committer.transaction()
         result = await self._committer.checked(txn, work(txn))
@@ -152,7 +148,7 @@ class OwnerRights:
             raise TornRead
         return result
 
-    async def _ask(self, subscription: Subscription, question: Callable[[OwnerAccess], Awaitable[T]]) -> T:
+    async def _ask[T](self, subscription: Subscription, question: Callable[[OwnerAccess], Awaitable[T]]) -> T:
         """Answer a question with an access that is still the owner's afterwards."""
         cache = self._committer.cache
         for _ in range(_ATTEMPTS_MAX):

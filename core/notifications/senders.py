@@ -1,7 +1,5 @@
 """Sends the waiting messages, with one task for each subscription that has any."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """What the leader's job needs of its node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Compares what needs attention with what each subscription was told, and queues the differences."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """The latest writes, which every node keeps as ciphertext while there are subscriptions, in case it becomes leader."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import takewhile

@@ -1,7 +1,5 @@
 """One attempt to send a message. Its error is always our own text: a library's may quote the URL or the receiver."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime

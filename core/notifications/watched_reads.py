@@ -1,7 +1,5 @@
 """Watches all that a computation reads. Unlike in `Transaction.cached`, it may probe and list, as auth methods do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.storage.batch import Record

@@ -1,7 +1,5 @@
 """One attempt to reach a destination: asks its breaker first, and tells it the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Self

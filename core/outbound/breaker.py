@@ -1,7 +1,5 @@
 """The circuit breaker of one destination. A pure state machine; times are monotonic seconds."""
 
-from __future__ import annotations
-
 import enum
 import math
 

@@ -3,8 +3,6 @@
 This is a context variable, because it has to pass through the functions of plugins and of their libraries.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator

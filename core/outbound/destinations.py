@@ -1,7 +1,5 @@
 """The destinations that the mounts of one process have called recently. Thread-safe."""
 
-from __future__ import annotations
-
 import enum
 import math
 import re

@@ -1,7 +1,5 @@
 """`sys/destinations`: the state of the servers that the mounts of a namespace and its descendants call."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Selects the type of Unavailable for a failed call, in the same way for every protocol."""
 
-from __future__ import annotations
-
 import ssl
 from http import HTTPStatus
 from http.client import InvalidURL

@@ -1,7 +1,5 @@
 """The fallbacks that the mounts of one process have used recently. Only the event loop uses it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ with Fallback("config", "renewals use the groups of the last login").if_unreacha
     groups = await ctx.compute(search, name)
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from holdfast.core.outbound.caller import current_caller

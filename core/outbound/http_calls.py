@@ -1,7 +1,5 @@
 """HTTP requests of plugins, with the destination's breaker, a pooled connection and the caller's deadline."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import ssl

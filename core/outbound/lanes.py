@@ -1,7 +1,5 @@
 """A limit that applies separately to each of many keys, and is reported as one."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 from weakref import WeakValueDictionary

@@ -1,7 +1,5 @@
 """Idle HTTP connections. Thread-safe."""
 
-from __future__ import annotations
-
 import ssl
 import threading
 import time

@@ -1,7 +1,5 @@
 """The threads, limits, breakers and connections that all outbound calls of a process share."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading

@@ -1,7 +1,5 @@
 """One HTTP fetch for all requests that need its result, such as an issuer's keys or an access token."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 A circuit breaker is not enough for that: it ignores slow statements, and a binary plugin has none.
 """
 
-from __future__ import annotations
-
 import math
 import time
 

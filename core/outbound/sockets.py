@@ -1,7 +1,5 @@
 """The sockets that plugins hand to their client libraries."""
 
-from __future__ import annotations
-
 import socket
 
 from holdfast.common.network.connect import open_socket

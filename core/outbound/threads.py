@@ -1,7 +1,5 @@
 """Runs outbound calls, in threads if they block, within the caller's limits and deadline."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -10,7 +8,7 @@ import os
 import socket
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from holdfast.common.tasks import shield
 from holdfast.core.fairness.queue import NODE, Tenant
@@ -18,8 +16,6 @@ from holdfast.core.outbound.attempts import CircuitOpen, is_caused_by
 from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
 from holdfast.core.outbound.resources import resources
 from holdfast.proto.errors import Unavailable
-
-T = TypeVar("T")
 
 REJECTED_LOGIN_DELAY_S = 1.0
 """Without it, an open breaker would turn clients that retry without a pause into a flood."""
@@ -50,7 +46,7 @@ class _Watchdog:
                 with contextlib.suppress(OSError):
                     stream.shutdown(socket.SHUT_RDWR)
 
-    def run(self, function: Callable[..., T], args: tuple[Any, ...]) -> T:
+    def run[T](self, function: Callable[..., T], args: tuple[Any, ...]) -> T:
         _WATCHDOG.set(self)
         try:
             return function(*args)
@@ -99,7 +95,7 @@ class Slot:
         else:
             self._job.add_done_callback(lambda _: callback())
 
-    async def run(self, function: Callable[..., T], /, *args: Any) -> T:
+    async def run[T](self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function in a thread. Raises Overloaded if it gets none before the deadline."""
         shared = self._shared
         watchdog = _Watchdog()
@@ -152,7 +148,7 @@ class RequestThreads(NamedTuple):
     mount_uuid: str
     """Empty for a system mount, whose handler may name a mount with `calling_for`, as a token renewal does."""
 
-    async def run(
+    async def run[T](
         self,
         function: Callable[..., T],
         *args: Any,

@@ -1,7 +1,5 @@
 """TLS contexts for the protocols that connect for each operation. Loading the system's CAs takes about 30 ms."""
 
-from __future__ import annotations
-
 import functools
 import ssl
 from typing import NamedTuple

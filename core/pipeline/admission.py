@@ -5,8 +5,6 @@
 It runs in the request's own transaction, so every record that it depends on is a precondition of the request's writes.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Container, Mapping, Sequence
 from contextlib import suppress

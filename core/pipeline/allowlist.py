@@ -5,8 +5,6 @@ lock, connection or other memory that must be the same for the whole cluster. A 
 it stays in one place until somebody has checked it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.core.request import Operation

@@ -1,7 +1,5 @@
 """Runs a request on a binary plugin at most once, between its authorization and the commit of its result."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """What the stages pass on (`Call`, `Target`, `Admitted`, `Evaluated`), and the limits of the request path."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Lets a node operation show an object exactly as its caller could read it, in the present or in another state."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

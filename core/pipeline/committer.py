@@ -4,13 +4,11 @@ without a conflict.
 The step to evaluate is passed in, so this module does not depend on tokens, mounts or engines.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -43,9 +41,7 @@ from holdfast.storage.inconsistency import (
 )
 from holdfast.storage.transaction import Transaction
 
-T = TypeVar("T")
-
-Step = Callable[[Call, Transaction], Awaitable[T]]
+type Step[T] = Callable[[Call, Transaction], Awaitable[T]]
 """One step of a request, evaluated in a transaction. It may be re-evaluated in a new transaction."""
 
 
@@ -99,11 +95,11 @@ class Committer:
         """Begin a transaction on the local state. Raises Sealed."""
         return Transaction(self.consensus, self.gate(), self.cache)
 
-    def checked(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+    def checked[T](self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
         """Await work that reads through `txn`. Raises TornRead, and Inconsistent after reporting the record."""
         return checked(txn, work, self.runtime.on_inconsistent)
 
-    async def read_parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+    async def read_parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T:
         """Return `Transaction.parsed` of the local state, without creating a transaction if the result is cached."""
         if (cached := self.cache.find((path, parse))) is None:
             txn = self.transaction()
@@ -111,7 +107,7 @@ class Committer:
         value: T = cached.value
         return value
 
-    async def current(self, call: Call, evaluate: Step[T], begun: Transaction | None = None) -> T:
+    async def current[T](self, call: Call, evaluate: Step[T], begun: Transaction | None = None) -> T:
         """Evaluate until the step has read a consistent snapshot. Results and errors from a torn read are discarded.
 
         begun: an existing transaction for the first attempt.
@@ -133,7 +129,7 @@ class Committer:
                 return result
         raise Conflict("the data kept changing while it was being read: retry the request")
 
-    async def evaluate_optimistically(
+    async def evaluate_optimistically[T](
         self, call: Call, evaluate: Step[T], begun: Transaction | None = None
     ) -> tuple[Transaction, T]:
         """Evaluate a write step on the local state.
@@ -155,7 +151,7 @@ class Committer:
 
         return await self.up_to_date(call, again)
 
-    async def up_to_date(self, call: Call, evaluate: Step[T]) -> T:
+    async def up_to_date[T](self, call: Call, evaluate: Step[T]) -> T:
         """Evaluate a read after a read barrier, so that all acknowledged writes are visible."""
         await self.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self.current(call, evaluate)
@@ -279,7 +275,7 @@ class Committer:
                     return _Contended(key, folders)
                 return _Contended(key) if key in batch.written else None
 
-    async def commit_change(self, call: Call, change: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def commit_change[T](self, call: Call, change: Callable[[Transaction], Awaitable[T]]) -> T:
         """Commit an auxiliary change. Unlike `commit`, there is no request id, and rejections are final."""
         for attempt in range(self.limits.attempts_max):
             await (self.pause(call, attempt) if attempt else asyncio.sleep(0))

@@ -12,8 +12,6 @@ Reservations are in the leader's memory, and do not hold back background jobs. A
 its performance secondaries, and a secondary's write gets one for up to two seconds after its second conflict.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Hashable, Iterable
 from typing import NamedTuple

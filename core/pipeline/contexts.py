@@ -1,7 +1,5 @@
 """Builds a handler's inputs: its context (caller, parameters, time and services) and its storage view."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

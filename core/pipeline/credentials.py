@@ -4,8 +4,6 @@ Admission moves the request to the credential's namespace, so policies, network 
 as if it had been sent there. A handler therefore looks only in its own namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 

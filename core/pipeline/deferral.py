@@ -3,8 +3,6 @@
 This applies if the request only adds records to the storage folder that its engine declares as `deferrable_folder`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from holdfast.core.background import deferred_writes

@@ -3,8 +3,6 @@
 See `plugin/internal/delegation.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any

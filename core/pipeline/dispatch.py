@@ -18,8 +18,6 @@ client. If no leader is known, the response is NoLeader immediately. A forwarded
 NotLeader with the leader's id and is never forwarded again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

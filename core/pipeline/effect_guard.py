@@ -3,8 +3,6 @@
 Each such operation (an effect) has one canonical path, whose rules are checked too. See `plugin/effects.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import itertools

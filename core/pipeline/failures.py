@@ -1,7 +1,5 @@
 """Tells the Vault gateway which plug-in failed, because Vault's status depends on it."""
 
-from __future__ import annotations
-
 from holdfast.core.pipeline.call import Admitted, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 

@@ -1,7 +1,5 @@
 """Lets a fenced primary revoke tokens: it still serves reads, so a leaked token must be stoppable there."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 Hidden entries do not count against `limit`: only the last page is short, and a page's cursor is its last key.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import AsyncGenerator, Mapping
 from functools import partial

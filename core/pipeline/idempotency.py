@@ -10,8 +10,6 @@ The key is a keyed hash of (client, sequence), and is checked before evaluation 
 covers the operation, path, parameters (in any order) and token.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

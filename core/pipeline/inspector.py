@@ -1,7 +1,5 @@
 """Read-only questions about a request, for gateways and diagnostics. Nothing here grants access or is audited."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,11 +1,9 @@
 """The steps that reads, writes and actions share: validation, rate limits, read barrier, deadline and audit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -29,8 +27,6 @@ from holdfast.core.request import Consistency, Request, Response
 from holdfast.proto.errors import AuditFailed, Cancelled, Fatal, HoldfastError, NotLeader, OutcomeUnknown
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 LEADER_WAIT_S = 10.0
 """The maximum time that a read waits for a leader. A failover takes a few seconds and the client can retry. Without
@@ -115,7 +111,7 @@ class Intake:
         self.gate()
         await self.consensus.read_barrier(timeout_s=min(deadline.remaining_s(), LEADER_WAIT_S))
 
-    async def audited(self, call: Call, work: Coroutine[Any, Any, T]) -> T:
+    async def audited[T](self, call: Call, work: Coroutine[Any, Any, T]) -> T:
         """Await `work` within the deadline, and audit its outcome before returning."""
         try:
             result = await self.within_deadline(call, work)
@@ -147,7 +143,7 @@ class Intake:
                 ) from None
         return result
 
-    async def within_deadline(self, call: Call, work: Coroutine[Any, Any, T]) -> T:
+    async def within_deadline[T](self, call: Call, work: Coroutine[Any, Any, T]) -> T:
         """Await `work`. At the deadline, raise OutcomeUnknown if a proposal is in flight, and otherwise Cancelled."""
         try:
             return await call.deadline.within(work, self.consensus.overdue, self.alarms)

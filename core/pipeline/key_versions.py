@@ -1,7 +1,5 @@
 """Tells an engine whether a transit key has been rotated, even if its caller may not use the key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import msgspec

@@ -1,10 +1,8 @@
 """The main process's way to the leader, for whole requests and for evaluated batches."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -15,8 +13,6 @@ from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import NoLeader, OutcomeUnknown
 from holdfast.storage import compatibility
-
-T = TypeVar("T")
 
 
 class Submitter(Protocol):
@@ -87,7 +83,7 @@ class LeaderLink:
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=timeout_s)
         return await self._until_leader_changes(leader_id, self._forwarder.forward_read(leader_id, request))
 
-    async def _until_leader_changes(self, leader_id: str, sending: Awaitable[T]) -> T:
+    async def _until_leader_changes[T](self, leader_id: str, sending: Awaitable[T]) -> T:
         """Wait for a write that was sent. Raises OutcomeUnknown as soon as another node leads: a frozen or partitioned
         leader would otherwise hold the write until its deadline."""
         try:

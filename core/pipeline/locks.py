@@ -3,8 +3,6 @@
 The locks are FIFO and bounded. They are advisory: transaction preconditions provide the isolation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import AbstractAsyncContextManager, suppress

@@ -1,7 +1,5 @@
 """The login stage of a write: serializes the attempts for one name, and locks a name out after repeated failures."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 

@@ -14,15 +14,13 @@ operated, sealed and promoted. Token-authorized actions are unavailable during a
 incomplete.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import structlog
@@ -84,8 +82,6 @@ _log = structlog.stdlib.get_logger(__name__)
 
 Decide = Callable[[Call], Awaitable[Caller]]
 """Authorizes a call and returns the caller, or raises the denial."""
-
-T = TypeVar("T")
 
 
 class ApprovalRequired(FailedPrecondition):
@@ -320,7 +316,7 @@ class ActionRunner:
         """
         return self._audit_outcome(request, partial(self._authorize, declared=None, asks=asks))
 
-    async def with_authorization(self, call: Call, decide: Step[T]) -> T:
+    async def with_authorization[T](self, call: Call, decide: Step[T]) -> T:
         """Authorize an action or stream. If a policy requires MFA, verify the codes in a write and authorize again.
 
         Raises ApprovalRequired if a policy requires approval.

@@ -4,8 +4,6 @@ The steps are: issue the token of a login, register the lease, record the intent
 response.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A dry run of the stages that every request passes, for the node's readiness."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 

@@ -3,11 +3,8 @@
 It runs the leader's steps, and raises HandOver for everything that needs one authority, and after any rejection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import TypeVar
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome
 from holdfast.core.mounts.router import Route
@@ -23,8 +20,6 @@ from holdfast.core.request import Response
 from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Sealed
 from holdfast.storage.transaction import Transaction
 
-T = TypeVar("T")
-
 CATCH_UP_S = 1.0
 """How long a write waits for this process to catch up. A follower that lags further forwards its writes."""
 
@@ -39,7 +34,7 @@ class RemoteCommitter(Committer):
     node_id: str
     upstream: LeaderLink | MainProcess
 
-    async def evaluate_optimistically(
+    async def evaluate_optimistically[T](
         self, call: Call, evaluate: Step[T], begun: Transaction | None = None
     ) -> tuple[Transaction, T]:
         """Evaluate once: the leader confirms a rejection, and repeats an evaluation whose reads were torn."""

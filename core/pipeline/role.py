@@ -1,7 +1,5 @@
 """What a cluster's replication role means for its requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol

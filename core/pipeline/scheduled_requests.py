@@ -1,7 +1,5 @@
 """Runs the subrequests of periodic tasks, under the current policies of the caller who scheduled the work."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -5,8 +5,6 @@ a stale copy, a write that rests on an unchecked listing or a rejection from a s
 token and the approval of a request, which only this cluster stores.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import AsyncIterator, Callable

@@ -3,8 +3,6 @@
 Any other write is *occasional*: see "Occasional writes" in DESIGN.md. A wrong guess only costs a little time.
 """
 
-from __future__ import annotations
-
 from holdfast.core.request import Request
 
 SEQUENCE_GAP_S = 0.15

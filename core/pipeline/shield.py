@@ -6,11 +6,8 @@ NotLeader, gets a response entry with that error. A crash or a cancelled read le
 reports with the outcome `unknown` (`audit_search/unanswered.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import structlog
 
@@ -18,8 +15,6 @@ from holdfast.common.tasks import BackgroundTasks
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.pipeline.call import HandOver
 from holdfast.proto.errors import Fatal, HoldfastError
-
-T = TypeVar("T")
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -31,7 +26,7 @@ class Shield:
         self._on_fatal = on_fatal
         self._detached = BackgroundTasks()
 
-    async def run(self, work: Callable[[], Awaitable[T]], may_take_effect: Callable[[], bool]) -> T:
+    async def run[T](self, work: Callable[[], Awaitable[T]], may_take_effect: Callable[[], bool]) -> T:
         """Return the result of `work`. Cancelling the caller cancels it only while it cannot have taken effect."""
         loop = asyncio.get_running_loop()
         result: asyncio.Future[T] = loop.create_future()  # cheaper than the callbacks of asyncio.shield
@@ -46,7 +41,7 @@ class Shield:
         finally:
             del result  # an error's traceback refers to this frame, and a cycle would keep its secrets in memory
 
-    async def _complete(self, work: Callable[[], Awaitable[T]], result: asyncio.Future[T]) -> None:
+    async def _complete[T](self, work: Callable[[], Awaitable[T]], result: asyncio.Future[T]) -> None:
         try:
             value = await work()
             if not result.done():

@@ -12,8 +12,6 @@ unless the request is audited. Response wrapping happens in the confirming write
 side effect adds.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack

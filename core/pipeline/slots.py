@@ -1,7 +1,5 @@
 """The request slots of a process. Requests from clients, workers and other nodes share them fairly."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core import request_data

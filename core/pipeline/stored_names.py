@@ -5,8 +5,6 @@ of those requests under that spelling, so every token may use the path. The path
 the requests with the stored name, and they are authorized as usual.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The message in which a follower or a worker sends an evaluated batch to the leader, and the leader's checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

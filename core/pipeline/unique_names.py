@@ -5,8 +5,6 @@ unrelated creations conflict. Instead, the spellings of a name share one object 
 neither another cluster nor a proposal that outlives its request's deadline.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.core.mounts.router import Route

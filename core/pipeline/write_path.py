@@ -4,8 +4,6 @@ conflict.
 A rejected write still consumes a token use, and a rejected login counts toward the user lockout.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext

@@ -4,8 +4,6 @@ A plugin declares `attention`, a sequence of `RecordCheck`. The core walks the r
 The same checks feed `sys/attention` and the gauges.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import dataclass

@@ -16,8 +16,6 @@ Older releases ignore attributes that they do not know, and drop them when they 
 restricts something therefore needs a feature level (`Stored.level`).
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Mapping

@@ -4,8 +4,6 @@
 must still load, and must fail closed where it is a restriction.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol

@@ -3,12 +3,10 @@
 A plugin declares `external_state`. Its leases survive a restore without that. See `core/recovery/restore/DESIGN.md`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -18,9 +16,7 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import Deadline, SideEffect
 
-R = TypeVar("R", bound=Any)
-
-Adopt = Callable[[HandlerContext, StorageView, str, R | None, R], Awaitable[None]]
+type Adopt[R] = Callable[[HandlerContext, StorageView, str, R | None, R], Awaitable[None]]
 """Stores the password of a newer record. It takes the record's name, the stored record if any, and the newer one."""
 
 

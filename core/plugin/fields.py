@@ -6,8 +6,6 @@ omitted parameter, which gets the field's `default`; for Vault mode, see `nulls_
 InvalidArgument that names the declared parameter and never includes the value.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

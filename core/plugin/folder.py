@@ -1,7 +1,5 @@
 """Named records, such as roles or connections, with standard list, read and delete operations."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Parameter types that several engines share, and helpers for glob patterns and CIDR blocks."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 from collections.abc import Mapping, Sequence

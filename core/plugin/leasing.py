@@ -6,8 +6,6 @@ idempotent. They run for at most LEASE_CALL_S seconds. Any exception is a failur
 stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The part of a mount's storage that each replicating cluster has for itself."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin.internal.context import StorageView
 
 

@@ -9,8 +9,6 @@ order. Both cost only what they return, because a node caches large folders in a
 a LIST handler reads is not validated (`Transaction.unchecked`), or a long list would never finish on a busy cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from bisect import bisect_right

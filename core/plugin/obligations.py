@@ -6,8 +6,6 @@ another in the write that deletes that record. `removals.py` fulfills them.
 ~obligations/<name>   in the mount, so that it is replicated with the credentials that it needs
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from dataclasses import dataclass
 from typing import Any, Protocol

@@ -1,12 +1,10 @@
 """Periodic tasks: work that the leader runs for each mount of an engine, without a request."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Protocol, TypeVar, TypeVarTuple
+from typing import Any, Protocol
 
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.internal.contract import Compute, MakePassword, StorageView, inline, no_password
@@ -14,9 +12,6 @@ from holdfast.core.plugin.internal.generation import Generate
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.request import Operation
 from holdfast.proto.errors import PermissionDenied
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 PERIOD_S_MIN = 10.0
 """The minimum interval of an engine's periodic task, in seconds. A shorter one is raised to this."""
@@ -40,7 +35,9 @@ async def deny_subrequest(*_request: object) -> Mapping[str, Any]:
 class Attempt(Protocol):
     """Runs one item of a periodic task, so that its failure delays no other."""
 
-    async def __call__(self, path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments) -> T | None:
+    async def __call__[*Arguments, T](
+        self, path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments
+    ) -> T | None:
         """Return the result of `work(*args)`, or None if the item is skipped.
 
         If `work` raises, its writes and audit events are discarded, `sys/attention` reports the item, and it is skipped

@@ -1,7 +1,5 @@
 """What a client needs to build a form for a path. OpenAPI publishes it, and it never changes what a request does."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 from typing import Any, Self

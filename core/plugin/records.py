@@ -1,7 +1,5 @@
 """Stores an engine's records: msgspec Structs with a `format` field, encoded as msgpack."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 import msgspec

@@ -4,8 +4,6 @@
 disables the mount and, afterwards, the revocation queue (`core/leases/obligations.py`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager

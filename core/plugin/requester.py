@@ -1,7 +1,5 @@
 """The caller who scheduled some work, stored so that a periodic task can act with no more than that caller's rights."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin.internal.context import HandlerContext
 from holdfast.storage.redacted import Redacted
 

@@ -17,14 +17,12 @@ undone it. A side effect must therefore not take effect later than LATE_S after 
 before each step, and sets a timeout in the external system. An unconfirmed lease is revoked a second time after LATE_S.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.common.tasks import shield
 from holdfast.core.deadline import Deadline
@@ -53,7 +51,6 @@ __all__ = [
     "in_order",
 ]
 
-T = TypeVar("T")
 
 SIDE_EFFECT_S = 15.0
 """The timeout of a side effect, in seconds."""
@@ -155,13 +152,13 @@ class Threads:
     def __init__(self, name: str = "", threads_max: int | None = None) -> None:
         self._pool = None if threads_max is None else ThreadPoolExecutor(threads_max, name)
 
-    async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function in a thread and return its result. Raises Overloaded if none becomes free in time."""
         if self._pool is None:
             return await run_in_thread(function, *args)
         return await shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
 
-    async def undo(self, function: Callable[..., T], /, *args: Any) -> T:
+    async def undo[T](self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function that undoes a side effect at revocation. It receives a deadline as its last argument."""
         try:
             return await self(function, *args, Deadline(SIDE_EFFECT_S))

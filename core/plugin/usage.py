@@ -1,7 +1,5 @@
 """Lets an engine report what its mounts store, for the usage gauges (`core/background/usage.py`)."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Recursive listing of a storage view, a page at a time."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Sequence

@@ -1,7 +1,5 @@
 """The stored catalog of binary plugins. All namespaces share it, and it is replicated."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Sequence
 

@@ -5,8 +5,6 @@ is bound, because /proc/net/unix shows only its first name. The plugin's socket 
 can enter. A socket of the node gets a random name in a directory that only the node can list.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

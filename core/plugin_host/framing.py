@@ -3,8 +3,6 @@
 The plugin is not trusted: what it can make the node buffer is limited, and any protocol error closes the socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Starts a plugin only to complete its handshake. It gets no call, so it has no configuration and no storage."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from msgspec.structs import replace

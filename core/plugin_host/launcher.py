@@ -3,8 +3,6 @@
 The node has threads, so it cannot safely run this code between fork and exec. The request arrives as JSON on stdin.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

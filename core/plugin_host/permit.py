@@ -3,8 +3,6 @@
 A permit covers only the task that holds it, and the plugin processes that this task starts, which end with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import Context, ContextVar

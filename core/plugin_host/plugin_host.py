@@ -1,7 +1,5 @@
 """Starts plugin processes on demand, and ends them when they fail, are reloaded or must no longer run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -10,7 +8,7 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import structlog
 
@@ -38,8 +36,6 @@ TRANSFER_DRAIN_S = 5.0
 _RESULTS_S = 0.25
 """The further time in which their requests store the results, such as the name of a database user."""
 
-
-T = TypeVar("T")
 
 log = structlog.stdlib.get_logger("holdfast.core.plugin.binary.host")
 
@@ -106,7 +102,7 @@ class PluginHost:
         stored = catalog.decode(self._read(catalog.record_path(kind, name)))
         return stored.select(catalog.canonical_version(version, "plugin_version"))
 
-    async def connect(
+    async def connect[T](
         self,
         mount_uuid: str,
         kind: str,

@@ -1,7 +1,5 @@
 """Verifies a plugin's file and runs it as a contained child process. Running requires Linux."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """Unary gRPC calls to and from a plugin. With grpc.aio, they cost more CPU time than the rest of a request."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from urllib.parse import quote, unquote

@@ -5,8 +5,6 @@ limit wins, and one `deny` overrides everything. Only the most specific matching
 follow Vault's vault/acl.go; `tests/support/models/naive_policy.py` is a slow reference implementation.
 """
 
-from __future__ import annotations
-
 import copy
 import enum
 import itertools

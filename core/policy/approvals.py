@@ -7,8 +7,6 @@ Rejected: storing the response (a write would precede its approval, and a secret
 data (it may be the secret).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple

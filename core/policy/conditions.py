@@ -11,8 +11,6 @@
 If several rules have the same pattern, all their conditions must be met.
 """
 
-from __future__ import annotations
-
 import enum
 import ipaddress
 import re

@@ -3,8 +3,6 @@
 See `plugin/effects.py`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any

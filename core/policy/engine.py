@@ -1,7 +1,5 @@
 """`sys/policies/acl` manages policies; `sys/capabilities-*` and `sys/why-denied` evaluate them for a token."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -75,7 +73,7 @@ from holdfast.core.vault_mode_setting import read_setting
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
 
-_Match = Callable[[str, Operation], MatchedPath | None]
+type _Match = Callable[[str, Operation], MatchedPath | None]
 
 _PATHS_MAX = 10_000
 """The maximum number of paths in one capabilities request. It is Vault's limit on the length of a JSON array."""

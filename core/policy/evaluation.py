@@ -4,8 +4,6 @@ Requests, node operations and dry runs enforce its outcome. `sys/capabilities`, 
 report it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Awaitable, Callable

@@ -7,8 +7,6 @@ policies must therefore also grant the canonical route of each effect (`plugin/e
 tests/integration/core/test_extension_routes.py compares this table with the OpenAPI document of a real Vault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache

@@ -4,8 +4,6 @@ The request's handler is replaced by one that checks these conditions first. An 
 first passes the same request to `Dispatcher.authorize`, which runs the checks with a no-op handler.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Sequence
 

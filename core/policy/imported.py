@@ -7,8 +7,6 @@ whole policy becomes `BLOCKING_TEXT`.
 That text overrides a token's other policies. A plain `*` deny would lose to any more specific rule.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Resolves a path that a user typed against a mount table. `common/kv_paths.py` defines KV's two spellings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from holdfast.common.kv_paths import SECRET_ROUTES, VAULT_ROUTES, KvPath

@@ -3,8 +3,6 @@
 Vault accepts such rules, so they cause warnings. `insecure_settings: forbid` rejects a rule that can never match.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator, Sequence
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """A rule's list filter: the template that names, for each entry of a list, the path that the token must be allowed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -8,8 +8,6 @@ A denied value is denied in every spelling that the parameter's declaration read
 policy "admin", "true" for true, 3600 for "1h"), and under the parameter's deprecated names and other forms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ length = 20
 rule "charset" { charset = "abcdefghijklmnopqrstuvwxyz"  min-chars = 1 }
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import msgspec

@@ -5,8 +5,6 @@ first wildcard wins; then no trailing `*`; then fewer `+` segments; then the lon
 greater one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 

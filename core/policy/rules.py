@@ -4,8 +4,6 @@ A rule grants capabilities on a path pattern, in which a trailing `*` matches an
 segment. It may also constrain request parameters and wrapping TTLs.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Mapping

@@ -4,14 +4,12 @@ Compiled policies are cached until their records change. The records remain depe
 so changing a policy conflicts with writes in flight that it authorized.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -53,7 +51,6 @@ _RULES_IN_LOOP_MAX = 512
 _SEGMENTS_IN_LOOP_MAX = 4096
 """Evaluations of up to this many pattern segments run on the event loop, in a few milliseconds."""
 
-T = TypeVar("T")
 
 _EVERYTHING = frozenset(Capability) - {Capability.DENY}
 
@@ -128,7 +125,7 @@ class StoredPolicies:
         (key,) = txn.shared_values.share(hashlib.sha256(ascii(grants).encode()).digest())
         return key
 
-    async def ask(self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:
+    async def ask[T](self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:
         """Run a query on compiled rules, in a thread if it is expensive.
 
         times: the number of paths that it evaluates.

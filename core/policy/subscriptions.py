@@ -1,7 +1,5 @@
 """What a rule must grant for an event. The event stream enforces it, and `sys/why-denied` reports it."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import msgspec

@@ -1,7 +1,5 @@
 """`sys/policy-validate`: reports a policy document's errors and warnings with their lines, without storing it."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice

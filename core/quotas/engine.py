@@ -1,7 +1,5 @@
 """`sys/quotas`: a namespace's rate limit and lease count quotas, with Vault's paths and parameters."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -21,7 +19,7 @@ from holdfast.core.plugin.forms import PathPattern, PathPatterns
 from holdfast.core.plugin.presentation import EnginePresentation, Presentation, unmasked
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import QUOTAS_NAME, rules_path
-from holdfast.core.quotas.rules import RULES_MAX, Config, LeaseCount, Quotas, R, RateLimit
+from holdfast.core.quotas.rules import RULES_MAX, Config, LeaseCount, Quotas, RateLimit, Rule
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
@@ -250,7 +248,7 @@ async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-def with_quota(quotas: Mapping[str, R], name: str, quota: R) -> dict[str, R]:
+def with_quota[R: Rule](quotas: Mapping[str, R], name: str, quota: R) -> dict[str, R]:
     """Return the quotas with one added or replaced. Raises AlreadyExists, FailedPrecondition or InvalidArgument."""
     same = (quota.path.removesuffix("/"), quota.role.lower())
     if any((q.path.removesuffix("/"), q.role.lower()) == same for other, q in quotas.items() if other != name):

@@ -5,8 +5,6 @@ issued since. It may be too high, because it includes leases that have ended, bu
 it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -13,8 +13,6 @@ Unlike in Vault, tokens have no leases, so there are no lease quotas on auth met
 cover its descendants. Rejected: decrementing the bound (every way for a lease to end would have to do so exactly once).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

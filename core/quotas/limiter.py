@@ -15,8 +15,6 @@ that long plus jitter, or fails immediately if that exceeds its deadline.
 Rejected: grouping by entity (unknown before authentication).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import math
 from collections.abc import Callable, Hashable, Mapping, Sequence

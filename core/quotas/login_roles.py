@@ -4,8 +4,6 @@ A login's role is looked up only if the namespace has a quota with a role. An au
 their role implements `login_role`; for the others, `role` and `login/<name>` are matched. Case is ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

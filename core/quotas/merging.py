@@ -1,7 +1,5 @@
 """Merges the quotas of a former primary one by one, although they share a record (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from holdfast.core.plugin.helpers.named_entries import entries_rule

@@ -8,10 +8,8 @@ One quota applies. A quota with a role wins over one without, then the longer pa
 the same path with "*".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -94,9 +92,6 @@ class Rule(Protocol):
 
     @property
     def role(self) -> str: ...
-
-
-R = TypeVar("R", bound=Rule)
 
 
 class Rules[R: Rule]:

@@ -5,8 +5,6 @@ unused for an interval is full again and can be evicted without loss. If all buc
 fixed number of buckets by keyed hash, so memory is bounded and no client's usage is forgotten.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Hashable, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ This code only ever allows a read. It rejects none: whatever it does not serve t
 reason. Such a read has left no audit entry here, and has used no quota.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -45,12 +43,12 @@ class _Allowed(Redacted, frozen=True):
     for_engine: BatchedRead
 
 
-_Grant = tuple[Session, SharedDecision, BatchRoute]
+type _Grant = tuple[Session, SharedDecision, BatchRoute]
 
-_Grants = dict[tuple[str, ...], _Grant]
+type _Grants = dict[tuple[str, ...], _Grant]
 """What one pass over a batch has found, for a client that repeats a read. No write is applied during a pass."""
 
-_Served = list[tuple[_Allowed, Response]]
+type _Served = list[tuple[_Allowed, Response]]
 
 
 @dataclass(eq=False, repr=False)

@@ -1,7 +1,5 @@
 """Collects what arrives in one event loop iteration into a batch."""
 
-from __future__ import annotations
-
 import contextvars
 from collections.abc import Awaitable, Callable
 

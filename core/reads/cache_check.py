@@ -1,7 +1,5 @@
 """`sys/capabilities-self` for a cache, which serves a secret to a token for as long as the response has "read"."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Any

@@ -3,8 +3,6 @@
 A session belongs to one token. A decision belongs to a path or folder and is shared by all tokens with equal policies.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Container, Hashable, Mapping
 from datetime import datetime

@@ -3,8 +3,6 @@
 A forwarded read has no effect but its audit entries, so this node can still serve it after any failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 

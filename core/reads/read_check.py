@@ -1,7 +1,5 @@
 """The one answer to "would this read succeed now?", for everything that holds a secret or follows its changes."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The read path: the read barrier, the batch (`batch.py`), full evaluation of what remains, and the audit devices."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decides which events the token of a subscription may receive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

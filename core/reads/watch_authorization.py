@@ -1,7 +1,5 @@
 """Authorizes one path of a watch. `ReadCheck` decides; a new watch is also rate-limited, audited and may use MFA."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -15,8 +15,6 @@ local/restore/disabled/<digest>  an object that a repair disabled because it had
 local/restore/deleted/<digest>   empty; the same object by the digest of its name, for its other differences
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace

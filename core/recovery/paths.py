@@ -1,7 +1,5 @@
 """Finds the object that a storage record belongs to: its API path, its kind and its name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

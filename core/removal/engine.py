@@ -1,7 +1,5 @@
 """`sys/person-removal`: finds a person, previews their removal, starts it, and reports its state."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds in the audit log what a person may have copied, which no revocation undoes."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Finds what a person holds, and what they created, in this cluster. The preview and the removal use the same scan."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

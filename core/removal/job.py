@@ -1,12 +1,9 @@
 """Carries out the stored removals on the leader of each cluster that issues tokens."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from itertools import repeat
-from typing import TypeVar
 
 import structlog
 from msgspec.structs import replace
@@ -38,8 +35,6 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import checked_job
 from holdfast.storage.transaction import Transaction
 
-T = TypeVar("T")
-
 IDLE_S = 1.0
 BUSY_S = 0.05
 
@@ -53,7 +48,7 @@ _PAGE = expiration.PAGE
 _CONFLICTS_MAX = 8
 _TIMEOUT_S = 10.0
 
-_Step = Callable[[Transaction, Progress], Awaitable[Progress]]
+type _Step = Callable[[Transaction, Progress], Awaitable[Progress]]
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -274,7 +269,7 @@ class RemovalJob:
     async def _commit(self, txn: Transaction) -> bool:
         return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Conflicted)
 
-    def _checked(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+    def _checked[T](self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
         return checked_job(txn, work, self._runtime.on_inconsistent)
 
     def _transaction(self) -> Transaction:

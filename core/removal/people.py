@@ -1,7 +1,5 @@
 """Finds the entities that a name, an email address, an alias or an ID may refer to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial

@@ -11,8 +11,6 @@ shared/core/removal-state/<key>/<cluster ID>       the `run` that this cluster h
 All namespaces share these folders, so that a leader need not visit each. Older releases read none of them.
 """
 
-from __future__ import annotations
-
 import enum
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The responses that describe a person's holdings, and the state of their removal."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

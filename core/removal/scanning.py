@@ -1,15 +1,10 @@
 """Reads every record of a folder, without delaying requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from typing import TypeVar
 
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 _RECORDS_BETWEEN_PAUSES = 100
 """About a millisecond of work."""
@@ -28,7 +23,7 @@ class Scanner:
         self.last_unreadable = ""
         """The path of the last record that could not be decoded."""
 
-    async def scan(self, folder: str, decode: Callable[[bytes], T]) -> AsyncIterator[tuple[str, T]]:
+    async def scan[T](self, folder: str, decode: Callable[[bytes], T]) -> AsyncIterator[tuple[str, T]]:
         """Yield the last path segment and the content of each readable record below a folder."""
         async for page in self._txn.scan_records(folder):
             for path, record in page:

@@ -4,8 +4,6 @@ Requests may have waited in its socket buffers for the whole time. The time sinc
 reports with a request (`RequestId.age_ms`) does not include that wait, so the node must add it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 LOOK_S = 1.0

@@ -1,7 +1,5 @@
 """Throttles bulk work on leases and tokens, so that it does not delay requests on the leader's event loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 PIECE = 5

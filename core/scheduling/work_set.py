@@ -1,7 +1,5 @@
 """Tracks which mounts or namespaces may have background work, so that a job does not poll the idle ones."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Sequence
 
 from holdfast.cluster.raft.consensus import Consensus

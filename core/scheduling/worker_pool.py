@@ -1,7 +1,5 @@
 """Thread pools with fair, bounded queues for expensive handler work, such as password hashing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -9,7 +7,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 import msgspec
 
@@ -18,8 +16,6 @@ from holdfast.core.fairness.queue import NODE, Tenant
 from holdfast.core.fairness.share import FairShare
 from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.internal.generation import Generations
-
-T = TypeVar("T")
 
 RUNNING_MAX = 2
 """The number of concurrent jobs. Each may need a core and tens of megabytes of memory."""
@@ -54,7 +50,7 @@ class WorkerPool:
         self._threads = ThreadPoolExecutor(running_max, name, begin)
         self.share = FairShare(name, capacity=running_max, waiting_max=waiting_max)
 
-    async def run(
+    async def run[T](
         self,
         function: Callable[..., T],
         *args: Any,
@@ -91,7 +87,7 @@ def _lower_priority(nice: int) -> None:
 class Runner(Protocol):
     """Runs functions in threads."""
 
-    async def run(
+    async def run[T](
         self,
         function: Callable[..., T],
         *args: Any,
@@ -114,7 +110,7 @@ class Jobs:
         self._has_run = False
         self._workers = workers
 
-    async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *args: Any) -> T:
         """Run `function(*args)` in the pool."""
         if function is run_without_thread:
             return cast("T", function(*args))
@@ -130,7 +126,7 @@ class Memo(Generations):
 
     computed: dict[tuple[Any, ...], Any] = msgspec.field(default_factory=dict)
 
-    async def compute(self, path: str, function: Callable[..., T], /, *args: Any) -> T:
+    async def compute[T](self, path: str, function: Callable[..., T], /, *args: Any) -> T:
         """Implement `Compute` for the handler of a path. Subrequests for other objects have their own results."""
         key = (path, function, *args)
         if key not in self.computed:

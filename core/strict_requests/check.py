@@ -5,8 +5,6 @@ parameter. The node that received the request reports, after it has succeeded. A
 often and wherever it was evaluated, and members send each other no report that an earlier release could not decode.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

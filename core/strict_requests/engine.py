@@ -1,7 +1,5 @@
 """`sys/config/strict-requests`: reads and changes the setting."""
 
-from __future__ import annotations
-
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import (

@@ -1,7 +1,5 @@
 """The parameter type of the filters whose emptiness is a doubtful spelling."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -3,8 +3,6 @@
 `find_doubt` decides all of them. docs/reference/strict-requests.md has a row for each.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The stored setting. It has its own record, which exists only from feature level 8."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 import msgspec

@@ -3,8 +3,6 @@
 Terraform replaces a mount, and so deletes its data, if the type that it reads differs from the one in its state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The catalog shows the plug-ins in the serving node's process, which its configur
 plug-ins. Every namespace can read it, and only the root namespace can change it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any

@@ -8,8 +8,6 @@ intended object or principal is unknown, so failing closed would mean denying a 
 moment of an upgrade.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing

@@ -5,8 +5,6 @@ it needs no gateway support. As in Vault, every token may read these paths witho
 filtered. They consume no token use: the CLI looks up the mount before every `kv` command to detect the KV version.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

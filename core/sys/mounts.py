@@ -5,8 +5,6 @@ Moving changes the path, and copies its restrictions (`moved_rules.py`). Disabli
 tokens, because every use of a token checks that its mount is still in the table.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial

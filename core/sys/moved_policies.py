@@ -1,7 +1,5 @@
 """Warns about the ACL restrictions that a move leaves behind. Policies name paths, as in Vault, and never change."""
 
-from __future__ import annotations
-
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.names import paced

@@ -6,13 +6,11 @@ earlier releases enforce them. If one rule cannot express both restrictions, the
 Enabling versioning moves a KV mount's secrets to new paths too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import collapse_addresses
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,8 +26,6 @@ from holdfast.core.quotas import limiter
 from holdfast.core.quotas.rules import RULES_MAX, LeaseCount, Quotas, RateLimit, Rules
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
-
-R = TypeVar("R", NetworkRule, RateLimit, LeaseCount)
 
 _VERSION_1_ROUTES = ("data", "metadata")
 """The routes of KV version 2 that replace the requests of version 1."""
@@ -245,7 +241,7 @@ class _Move:
     """False above the caller's namespace, whose rules a tenant must neither see nor fill up."""
     warnings: list[str] = field(default_factory=list)
 
-    def copy(
+    def copy[R: (NetworkRule, RateLimit, LeaseCount)](
         self, kind: str, enforced: Mapping[str, R], rules: dict[str, R], implies: Callable[[R, R], bool], limit: int
     ) -> None:
         """Add to `rules` what makes each new path as restricted as its old one. implies: is at least as strict."""
@@ -282,7 +278,7 @@ class _Move:
         if len(rules) >= limit:
             raise FailedPrecondition(f"the move needs another {kind}, and the limit is {limit}: delete one first")
 
-    def add(self, kind: str, name: str, copy: R, rules: dict[str, R]) -> bool:
+    def add[R: (NetworkRule, RateLimit, LeaseCount)](self, kind: str, name: str, copy: R, rules: dict[str, R]) -> bool:
         """Add the copy of a rule. Return False if a different rule has its path and role."""
         for other in rules.values():
             if other.path.removesuffix("/") == copy.path.removesuffix("/") and other.role.lower() == copy.role.lower():

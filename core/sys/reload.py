@@ -4,8 +4,6 @@ A reload is a stored record, which the leader checks before it uses a process. O
 their settings for every request, so a reload of those only warns that new code needs a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus

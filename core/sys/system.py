@@ -1,7 +1,5 @@
 """The built-in mounts: `sys/`, `sys/tools/`, `cubbyhole/`, `auth/token/` and `identity/`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from holdfast.core.binary.imports import storage_import_mount

@@ -7,8 +7,6 @@ is revoked or swept. An access key ID is alphanumeric, as clients expect: a pref
 namespace, the namespace ID.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.common.random_text import random_text

@@ -14,8 +14,6 @@ It also has no use limit, period or cubbyhole. Its namespace is in the envelope'
 rotate-config -keep-terms` keeps old terms, and so their tokens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from datetime import datetime
 

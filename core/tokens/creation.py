@@ -1,7 +1,5 @@
 """`auth/token/create`: creates a token with the properties that `grants.py` derives."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 Handlers receive a view of the calling token's own prefix (`PathSpec.own`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.core.mounts.scope import Scope

@@ -1,7 +1,5 @@
 """`sys/decode-token`: decodes the token that a root token generation returned."""
 
-from __future__ import annotations
-
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.internal.error_kinds import UNDECODABLE

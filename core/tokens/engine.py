@@ -1,7 +1,5 @@
 """`auth/token/`: create, look up, renew and revoke tokens."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The stored token entry and its expiration rules."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import msgspec

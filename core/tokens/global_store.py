@@ -5,8 +5,6 @@ one store. A parent, a role and a use count exist in one cluster only, so these 
 token, so it never has children, leases or a cubbyhole to clean up.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.common.random_text import random_text

@@ -1,7 +1,5 @@
 """Derives a new token's policies and restrictions from the request, the token role and the parent token."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

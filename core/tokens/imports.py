@@ -6,8 +6,6 @@ whose parent is in another namespace is stored as an orphan, with an entry in th
 cleanup after the parent revokes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any

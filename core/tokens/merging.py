@@ -1,7 +1,5 @@
 """Revokes the tokens that a restore revived (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step

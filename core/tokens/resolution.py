@@ -1,7 +1,5 @@
 """Finds the namespace of a token that a request names by value or by accessor."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any

@@ -7,8 +7,6 @@ conflicts with a concurrent revocation. The record is written only from feature 
 has the `canonical_path` of each prefix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

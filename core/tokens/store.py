@@ -20,8 +20,6 @@ A token is valid while it and all its ancestors exist, have not expired, and are
 token therefore invalidates all its descendants immediately; their records are swept later.
 """
 
-from __future__ import annotations
-
 import base64
 import enum
 from collections.abc import AsyncGenerator, Callable, Container

@@ -1,7 +1,5 @@
 """Deletes the records of tokens that have expired or lost an ancestor. Such tokens are already rejected."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from datetime import datetime
 

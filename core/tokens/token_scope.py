@@ -1,7 +1,5 @@
 """Selects the token store of the request's or the caller's namespace, and resolves a token's entity."""
 
-from __future__ import annotations
-
 from holdfast.core.identity import cached_policies_of
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, StorageView

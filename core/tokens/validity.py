@@ -1,7 +1,5 @@
 """Computes a token's effective expiration, which is the earliest of its own and its ancestors'."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import dataclass
 from datetime import datetime

@@ -9,8 +9,6 @@ Vault stores a token under a short ID, but gives the client that ID inside a sig
 Only the exact bytes that Vault issued are accepted, so that a token has no other spelling with another audit hash.
 """
 
-from __future__ import annotations
-
 import hmac
 
 from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded

@@ -1,7 +1,5 @@
 """Everything that Vault mode changes. The preview shows this list, and the reference page is generated from it."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """`sys/config/vault-mode`: reads, previews and changes the setting."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -3,8 +3,6 @@
 It derives example paths from the rules, and evaluates them in both modes with the code that decides requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence

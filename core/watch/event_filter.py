@@ -6,8 +6,6 @@ factor     = "not" factor | "(" filter ")" | FIELD operator VALUE
 operator   = "==" | "!=" | "contains" | "not contains"
 """
 
-from __future__ import annotations
-
 import json
 import operator
 import re

@@ -1,7 +1,5 @@
 """Turns the write of a record into events, or into a gap: a change to many secrets that no event describes."""
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from collections.abc import Callable, Iterator, Sequence

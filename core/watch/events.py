@@ -1,7 +1,5 @@
 """The events of Vault's event stream, and the interface through which a secrets engine describes them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Protocol

@@ -1,7 +1,5 @@
 """An index of watches by physical key, so that a change finds its watches without a scan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """What a watch's authorization depends on. It stays valid for as long as none of this changes."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from holdfast.cluster.raft.consensus import Consensus

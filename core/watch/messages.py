@@ -5,8 +5,6 @@ message carries the position just before its change, because other changes that 
 have been delivered yet.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Queues events for the watches that are subscriptions, in the order of their commits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Sequence

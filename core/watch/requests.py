@@ -1,7 +1,5 @@
 """Keeps the requests of a watch in little memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import msgspec

@@ -1,7 +1,5 @@
 """The interface through which a secrets engine describes its changes to watches, and a watch's authorization."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime

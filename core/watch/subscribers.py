@@ -1,7 +1,5 @@
 """An index of subscribers by the policy patterns that let them receive events, so that an event needs no scan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.core.policy.patterns import Trie, overlaps

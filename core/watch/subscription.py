@@ -1,7 +1,5 @@
 """`sys/events/subscribe`: the route of a subscription, and which events its parameters select."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from holdfast.common.globs import matches_glob

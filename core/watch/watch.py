@@ -1,7 +1,5 @@
 """The state of one watch: its authorization and its queue of messages. No I/O."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """`cubbyhole/response`: where Vault keeps a wrapped response. Reading it is a deprecated way to unwrap."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

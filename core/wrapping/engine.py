@@ -1,7 +1,5 @@
 """`sys/wrapping`: wrap, unwrap, rewrap and lookup, with Vault's paths and parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from holdfast.core.mounts.router import SystemMount

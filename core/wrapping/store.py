@@ -11,8 +11,6 @@ wrapped. Unlike in Vault, the response is not in the cubbyhole, where a wrapping
 consumed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from datetime import datetime
 from typing import Any

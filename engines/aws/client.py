@@ -4,8 +4,6 @@ Every call blocks, checks its deadline immediately before sending, and raises No
 AWS's messages can quote the request, so errors include them only after redaction.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json

@@ -3,8 +3,6 @@
 The AWS client is in `client.py`, root key rotation in `rotate_root.py` and static roles in `static_creds.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Describes the engine's own access key for a restore."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.attention import Kind, Subject
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields

@@ -1,7 +1,5 @@
 """The AWS engine's obligations: the keys of a root rotation, and deleted users and keys that IAM did not find."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 

@@ -7,8 +7,6 @@ static-roles/<name>  a static role (`StaticRole`)
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Self
 
 import msgspec

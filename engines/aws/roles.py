@@ -1,7 +1,5 @@
 """Handlers for `roles` and `roles/<name>`, which define the type and permissions of credentials."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

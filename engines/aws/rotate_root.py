@@ -4,8 +4,6 @@ The new key is created and stored first. IAM takes several seconds to propagate 
 key for a short time and then deletes it using the new key. If a rotation is interrupted, the orphaned key is deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

@@ -3,8 +3,6 @@
 The previous key stays valid until the next rotation, so clients that still use it keep working.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any

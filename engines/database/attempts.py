@@ -1,7 +1,5 @@
 """The circuit breaker of a database. It observes only logins, so a slow statement cannot open it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The credential types of roles. The built-in drivers issue only passwords; a binary plugin may support the others."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

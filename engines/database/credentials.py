@@ -1,7 +1,5 @@
 """Generates the credential of a dynamic user: a password, an RSA key or a client certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta

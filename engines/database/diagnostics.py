@@ -1,7 +1,5 @@
 """The database engine's findings for `holdfast operator diagnose`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 

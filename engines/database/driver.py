@@ -1,7 +1,5 @@
 """Connection settings, and the interface of SQL drivers, on which `sql_users.py` implements `users.UserDriver`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The connection parameters of the MongoDB and Redis drivers. Importing them needs no client library."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

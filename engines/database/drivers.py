@@ -1,7 +1,5 @@
 """Calls the database drivers, within the limit on concurrent connections to each database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,8 +1,6 @@
 """The database engine's routes, compatible with Vault's. Storage is in `records.py` and static roles in
 `static_creds.py`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The MongoDB driver. It runs PyMongo in threads, with one client for each operation."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Mapping, Sequence

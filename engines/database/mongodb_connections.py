@@ -4,8 +4,6 @@ PyMongo never sees the configured URL, because its parser opens the files that a
 mechanisms use the node's cloud or Kerberos identity. It receives only the hosts and the options in PASSED_OPTIONS.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import re

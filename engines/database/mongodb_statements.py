@@ -3,8 +3,6 @@
 As in Vault, keys are case-insensitive, and null is the same as an omitted value.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

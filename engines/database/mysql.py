@@ -1,7 +1,5 @@
 """The MySQL and MariaDB driver. It runs PyMySQL, which is pure Python and has read and write timeouts, in threads."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Connections to MySQL and MariaDB: DSN parsing, TLS and login. Every call blocks."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Ends the access of MySQL and MariaDB users. Dropping an account does not: its open sessions keep their privileges."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

@@ -1,7 +1,5 @@
 """Password generation, using the connection's password policy or Vault's default rules."""
 
-from __future__ import annotations
-
 from holdfast.common.random_text import random_text
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.periodic import PeriodicContext

@@ -1,7 +1,5 @@
 """The PostgreSQL driver. It uses psycopg's asyncio API, and the server splits SQL strings into statements."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Connections to PostgreSQL: URL parsing, TLS, login and pooling."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

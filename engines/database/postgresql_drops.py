@@ -2,8 +2,6 @@
 
 # ruff: noqa: S608  (statements are assembled from this module's constants and from quoted literals)
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

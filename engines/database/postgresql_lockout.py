@@ -7,8 +7,6 @@ PL/pgSQL.
 
 # ruff: noqa: S608  (statements are assembled from this module's constants and from quoted literals)
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Mapping, Sequence

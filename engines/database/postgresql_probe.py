@@ -3,8 +3,6 @@
 An ordinary login repeats it at every address of every host, and both with and without TLS unless `sslmode` selects one.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

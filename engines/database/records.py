@@ -7,8 +7,6 @@ deleted-roles/<name> a deleted role whose revocation statements are too long to 
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The Redis and Valkey driver. It manages ACL users with redis-py in threads, on one connection for each operation."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import socket

@@ -4,8 +4,6 @@ Users are not replicated, and a restart without an ACL file removes them. After 
 leads to a node that never had the user. So a lease records the node that issued it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

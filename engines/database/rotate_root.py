@@ -1,7 +1,5 @@
 """Root credential rotation: replaces the password that the engine connects with. The new one is never returned."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
 from holdfast.core.plugin.side_effects import Deadline

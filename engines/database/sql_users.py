@@ -1,7 +1,5 @@
 """The operations on users of an SQL database: each renders statements and passes them to an SQL driver."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence

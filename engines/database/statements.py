@@ -1,7 +1,5 @@
 """The operator's SQL statements: decoding, placeholder substitution and splitting. Pure."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Static roles: existing database users whose passwords are rotated on a schedule or on request."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from datetime import datetime

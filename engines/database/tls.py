@@ -1,7 +1,5 @@
 """Loads and validates the certificates of a database connection."""
 
-from __future__ import annotations
-
 import ssl
 
 from holdfast.common.memory_file import memory_file

@@ -1,7 +1,5 @@
 """The connection parameters that no driver uses. As in Vault, a read returns them in `connection_details`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The operations on database users that the engine needs, whatever language the database speaks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

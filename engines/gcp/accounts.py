@@ -4,8 +4,6 @@ Each new resource is scheduled for deletion before it is created, and the deleti
 stored. An interrupted operation therefore leaves no orphaned resources.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

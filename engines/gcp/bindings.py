@@ -5,8 +5,6 @@ resource "//cloudresourcemanager.googleapis.com/projects/shop" {
 }
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

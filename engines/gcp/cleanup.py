@@ -4,8 +4,6 @@ Google's IAM is eventually consistent, so a resource that is not found is looked
 propagated. Roles that a stored static account names are never revoked.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Credential generation: access tokens, which expire automatically, and keys, which are deleted with their lease."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Mapping

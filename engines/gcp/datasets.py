@@ -1,7 +1,5 @@
 """Presents the access list of a BigQuery dataset, which has no policy methods, as an IAM policy. No I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Any

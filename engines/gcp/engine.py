@@ -4,8 +4,6 @@ Rolesets and static accounts are in `accounts.py`, credential generation in `cre
 `client.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any

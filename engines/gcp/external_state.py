@@ -1,7 +1,5 @@
 """Describes the engine's keys and service accounts for a restore."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.attention import Kind, Subject
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords, adopt_fields

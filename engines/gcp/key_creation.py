@@ -4,8 +4,6 @@ Google chooses the ID of a key that it creates, and keys have no labels. If its 
 key, but nothing distinguishes it from a key that someone else created then. Such a key is reported, and not deleted.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime
 

@@ -4,8 +4,6 @@ Keys are generated locally, and only a certificate of the public key is uploaded
 Google, and a rollback can identify the key by its fingerprint. `key_creation.py` has the exception.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

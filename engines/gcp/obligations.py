@@ -1,7 +1,5 @@
 """The GCP engine's obligations, each of which has a `PendingDeletion` as its target."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

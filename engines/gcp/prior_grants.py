@@ -3,8 +3,6 @@
 prior-grants/<digest of the email address>   the bindings as HCL, from feature level 6
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from msgspec.structs import replace

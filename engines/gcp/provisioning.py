@@ -3,13 +3,11 @@
 Writes to one IAM policy take turns, because all but one of concurrent writes would conflict.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -21,8 +19,6 @@ from holdfast.engines.gcp.client import PolicyContended, UnknownAccount
 from holdfast.engines.gcp.key_creation import KeySource
 from holdfast.engines.gcp.records import Account
 from holdfast.proto.errors import HoldfastError, Unavailable
-
-T = TypeVar("T")
 
 PolicyLocks = WeakValueDictionary[str, asyncio.Lock]
 
@@ -140,7 +136,7 @@ class Provisioning:
         await self._call(function, self.source.api_context, *arguments)
         self.has_changed = True
 
-    async def _call(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         if asyncio.get_running_loop().time() >= self._starts_until:
             raise StepEnded(Unavailable(_UNFINISHED))
         try:

@@ -10,8 +10,6 @@ key-id/<fingerprint>          the id of a leased key
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 A name only selects a row of `resource_table.py`, so it cannot direct the engine's token to another host.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Mapping, Sequence

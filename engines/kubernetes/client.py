@@ -3,8 +3,6 @@
 Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial

@@ -4,8 +4,6 @@ config         the API server and the engine's token (`Config`)
 roles/<name>   the service accounts for which tokens are issued (`Role`)
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Parsing of the RBAC rules that roles store as JSON or YAML. No I/O."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, ClassVar
 

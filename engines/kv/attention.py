@@ -3,8 +3,6 @@
 It also keeps the index of those deadlines current when an operator repairs a record.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 

@@ -3,8 +3,6 @@
 `Secret.attribution` holds the encoded record, so that reading a secret's data does not parse it.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import hashlib

@@ -1,7 +1,5 @@
 """Encrypted backups of a single secret with all its versions. Only the mount that created one can decrypt it."""
 
-from __future__ import annotations
-
 import base64
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reads the data of many secrets at once. Whatever needs the caller, a write or an error is left to `read_data`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any

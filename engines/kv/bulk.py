@@ -4,8 +4,6 @@ A page is one transaction. Each secret in it is an attempt (`Delegate.attempt`),
 and does not stop the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """How close a secret is to the limits at which an Azure vault, which drops no version, rejects a write."""
 
-from __future__ import annotations
-
 from holdfast.engines.kv.secret import MAX_VERSIONS_DEFAULT, MAX_VERSIONS_LIMIT, Secret
 
 VERSIONS_WARNING = MAX_VERSIONS_LIMIT * 4 // 5

@@ -1,7 +1,5 @@
 """Preconditions of KV writes: check-and-set (`options.cas`) and `exists`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Keeps a copy, move or restore from sending secrets to a cluster that their mount is not replicated to."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ Azure).
 | bytes     | {value_base64: ...}                         | unchanged                                           |
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import enum

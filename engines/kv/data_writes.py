@@ -3,8 +3,6 @@
 Permission to write data does not by itself allow changing a secret's settings or tags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

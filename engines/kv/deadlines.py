@@ -1,7 +1,5 @@
 """The index of the secrets whose current version has an expiry or a scheduled deletion, or that are near a limit."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.candidate_index import CandidateIndex
 from holdfast.engines.kv.capacity import is_near_limit

@@ -1,7 +1,5 @@
 """Responses to requests that set `details`: the full metadata that AWS and Azure have and Vault's API does not."""
 
-from __future__ import annotations
-
 import base64
 from datetime import datetime
 from typing import Any

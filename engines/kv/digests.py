@@ -1,7 +1,5 @@
 """Describes all secrets of a mount, a page at a time, so that an import can be verified without a request for each."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from contextlib import aclosing

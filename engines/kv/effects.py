@@ -1,7 +1,5 @@
 """Maps the operations on a KV secret to all routes that perform them, so that policies cover each route."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

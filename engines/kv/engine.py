@@ -3,8 +3,6 @@
 Handlers take time and randomness only from the context, because they may be retried after a conflict.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
 

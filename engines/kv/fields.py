@@ -1,7 +1,5 @@
 """The parameters of KV requests. Errors name the parameter, but never its value or a key inside it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime

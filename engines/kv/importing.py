@@ -3,8 +3,6 @@
 Versions are only appended, so existing history is never rewritten. Each request is atomic.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Re-encrypts the versions that have a stage label when a request sets the secret's transit key."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.azure_vault import is_protected_vault

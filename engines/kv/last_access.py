@@ -5,8 +5,6 @@ accessed/<id>   the date as an ordinal; a separate record, so that a read does n
 Only the first read of each day writes the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import date, datetime
 

@@ -3,8 +3,6 @@
 The parser limits nesting depth, so recursion is safe.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 

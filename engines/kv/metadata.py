@@ -1,7 +1,5 @@
 """Handlers for a secret's metadata (settings, tags, description) and for the mount's configuration."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -13,8 +13,6 @@ protected-vault          present under an Azure vault's purge protection (`core/
 A secret's records change in one batch, so metadata never refers to missing data.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable, Sequence
 from datetime import datetime

@@ -5,8 +5,6 @@ immediately treat the secret as nonexistent, and periodic work removes its recor
 stays occupied.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import msgspec

@@ -6,8 +6,6 @@ Only the token's own policies grant access; Allow statements add nothing. Deny s
 all tokens except those with the root policy. A denial that cannot be enforced is rejected when it is written.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import json
 from collections.abc import Collection, Mapping, Sequence

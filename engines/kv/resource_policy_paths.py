@@ -1,7 +1,5 @@
 """The endpoints for resource policies."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 
 from holdfast.core.plugin import (

@@ -1,7 +1,5 @@
 """KV responses in the format of Vault's API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.core.plugin.helpers.times import go_duration, rfc3339

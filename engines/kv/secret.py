@@ -7,8 +7,6 @@ Version states: live <-> deleted, and from either -> destroyed, which is final.
 Secret states: live <-> deleted with all its versions -> purged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 from datetime import datetime, timedelta
 

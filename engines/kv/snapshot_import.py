@@ -3,8 +3,6 @@
 Unlike `importing.py`, they reproduce Vault's state exactly, apply no retention, and are idempotent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from typing import Any

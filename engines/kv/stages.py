@@ -4,8 +4,6 @@ AWSCURRENT is the version that a read returns by default, in every protocol. AWS
 version. Both move automatically on writes, and are not stored while they point to the two newest versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 
 from holdfast.proto.errors import InvalidArgument

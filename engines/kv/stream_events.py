@@ -4,8 +4,6 @@ A cache must be able to follow them. So whenever the response of `data/NAME` cha
 whenever a version becomes readable or unreadable, an event lists it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 They are system paths because they span mounts, and because a KV version 1 mount has no paths besides its secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from holdfast.core.mounts.router import Paths, SystemMount

@@ -4,8 +4,6 @@ A version normally becomes current when it is written, so an ordinary write reco
 exceptions: a label was moved, a version was only staged, or versions arrived from another history.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import UNSET

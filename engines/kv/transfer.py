@@ -5,8 +5,6 @@ for a move, delete it at the source. The destination's records are then written 
 and times. The source is deleted by the ordinary handler, so purge protection keeps it recoverable.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import contextmanager

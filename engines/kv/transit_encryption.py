@@ -3,8 +3,6 @@
 The transit engine is called on behalf of the caller, so reading the secret requires permission to decrypt with its key.
 """
 
-from __future__ import annotations
-
 import base64
 
 from holdfast.core.plugin import Operation

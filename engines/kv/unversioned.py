@@ -7,8 +7,6 @@ Enabling versioning (`holdfast kv enable-versioning`) therefore moves no data: v
 a secret with one version, and converts it on the next write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """The metadata of one version of a secret: timestamps, id and attributes. No I/O."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import uuid

@@ -3,8 +3,6 @@
 An event is derived from the secret's state after the change, so changes that are applied together produce one event.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Every call blocks, checks its deadline immediately before sending, and raises No
 Errors include only the LDAP result name, because the server's message may quote a value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress

@@ -3,8 +3,6 @@
 The LDAP client is in `client.py`, static roles in `static_creds.py` and service account check-out in `library.py`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 The LDIF is parsed before values are substituted, so a password can contain any character without injecting LDIF.
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from collections import deque

@@ -5,8 +5,6 @@ lease ends. A check-out sets a new password and returns it. After a failed check
 until a delayed password change can no longer take effect.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from functools import partial

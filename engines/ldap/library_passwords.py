@@ -1,7 +1,5 @@
 """Changes the passwords of library accounts in order, and remembers in memory which changes failed."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Sequence

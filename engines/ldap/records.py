@@ -9,8 +9,6 @@ managed/<account>    the owner of an account's password: see `core/plugin/helper
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Annotated, Self
 

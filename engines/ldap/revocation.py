@@ -1,7 +1,5 @@
 """Revokes dynamic accounts. An entry that is not found counts as deleted only if it is the one that was created."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Static roles: existing accounts whose passwords are rotated on a schedule or on request."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any

@@ -3,8 +3,6 @@
 Other certificates are not reported, because the mount cannot know whether they are still in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

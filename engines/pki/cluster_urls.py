@@ -1,7 +1,5 @@
 """The mount's own URLs, `config/cluster`. A performance secondary can override the shared ones."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

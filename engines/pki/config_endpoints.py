@@ -1,7 +1,5 @@
 """The config/urls and config/crl endpoints."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

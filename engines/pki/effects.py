@@ -1,7 +1,5 @@
 """Declares which PKI API paths do the same thing, so that a policy restriction on one covers the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.core.plugin import HandlerContext

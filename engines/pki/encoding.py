@@ -1,7 +1,5 @@
 """Encoding and parsing of PEM, certificates, CSRs and serial numbers."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import NamedTuple

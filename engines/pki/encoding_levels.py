@@ -1,7 +1,5 @@
 """Keeps certificates that releases up to 0.6.0 cannot read out of storage, while such nodes may be in the cluster."""
 
-from __future__ import annotations
-
 from cryptography import x509
 
 from holdfast.core.plugin import FeatureLevel, StorageView

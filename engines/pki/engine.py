@@ -1,7 +1,5 @@
 """The PKI engine and its Vault-compatible paths. Reading CA certificates, CRLs and certificates needs no token."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace

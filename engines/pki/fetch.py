@@ -1,7 +1,5 @@
 """The endpoints that fetch CA certificates, chains, CRLs and issued certificates."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from datetime import UTC, datetime

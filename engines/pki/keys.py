@@ -1,7 +1,5 @@
 """Generation, parsing and encoding of CA and leaf keys."""
 
-from __future__ import annotations
-
 import hashlib
 
 from cryptography.exceptions import UnsupportedAlgorithm

@@ -1,7 +1,5 @@
 """Finds the role, the issuer or the key that a record belongs to (`records.py`)."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin.internal.layout import Layout, Load, ObjectKind, Owner
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki.records import Index

@@ -4,8 +4,6 @@ Go's verifier compares names byte for byte, but `cryptography` writes only stric
 library's output, which is then signed again.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from cryptography import x509

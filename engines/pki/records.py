@@ -15,8 +15,6 @@ cluster-urls           in local storage: a secondary's own config/cluster (`clus
 tidy                   the latest tidy operation (`TidyOperation`)
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """PKI roles: the allowed names, validity and contents of certificates. The parameters are Vault's."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Returns the signer of an issuer or a key. Nothing else signs with an issuer's key."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.crypto.signers import Signer, StoredSigner
 from holdfast.core.plugin.helpers.crypto.signing_context import managed_signer

@@ -1,7 +1,5 @@
 """The paths that store the keys, issuers, certificates and ACME accounts of a Vault snapshot under their own ids."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 A request or auto-tidy starts the operation. It then runs in the background, one page at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any

@@ -4,8 +4,6 @@ Each function that signs takes the private key last, as a `Signer` passes it.
 String types and the order of extensions are Vault's, because Go's verifier compares names byte for byte.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import warnings

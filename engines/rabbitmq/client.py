@@ -3,8 +3,6 @@
 Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from functools import partial
 from typing import Annotated, Any

@@ -5,8 +5,6 @@ config/lease        the lease TTLs of dynamic users (`LeaseConfig`)
 roles/<name>        the tags and permissions of dynamic users (`Role`)
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar

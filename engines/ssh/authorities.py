@@ -6,8 +6,6 @@ issuers/<id>   each other issuer, from feature level 6
 An issuer's ID derives from its public key, so a CA of an earlier release is an issuer without a migration.
 """
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from datetime import datetime

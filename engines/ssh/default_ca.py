@@ -1,7 +1,5 @@
 """The routes of the default CA, which Vault has too: `config/ca` and `public_key`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.core.plugin import (

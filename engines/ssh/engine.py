@@ -5,8 +5,6 @@ roles/<name>   a role (`role.Role` or `otp.PasswordRole`)
 zeroaddress    the roles that accept any IP address (`zero_address.py`)
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """OpenBao's routes for several CA keys in one mount, so that a CA can be rotated with an overlap."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """SSH keys and certificates in OpenSSH formats (PROTOCOL.certkeys). The library uses randomness."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Merges the CA keys of two histories. Another key becomes a further issuer, which signs only once it is chosen."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

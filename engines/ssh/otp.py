@@ -3,8 +3,6 @@
 otp/<hash>   the password's user and server (`Password`), stored until it is used or its lease expires
 """
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import uuid

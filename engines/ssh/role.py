@@ -1,7 +1,5 @@
 """SSH CA roles: the allowed principals, options, extensions and TTL. The parameters are Vault's. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """The config/zeroaddress endpoint: the OTP roles that accept any IP address, regardless of their CIDR lists."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.plugin import (

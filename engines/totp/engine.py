@@ -5,8 +5,6 @@ used/<name>    the periods whose codes were used, retained while those codes wou
 retired        the recently used codes of replaced and deleted keys, which may be written again
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

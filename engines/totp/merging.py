@@ -1,7 +1,5 @@
 """Merges the TOTP keys of two histories (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from holdfast.core.plugin.helpers.crypto.totp import Key

@@ -1,7 +1,5 @@
 """The encode, decode and token endpoints of a role, for single values and batches."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,9 +1,7 @@
 """The transform engine's paths and configuration endpoints, compatible with Vault's."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -31,7 +29,7 @@ from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
-from holdfast.core.plugin.records import Record, find, save
+from holdfast.core.plugin.records import find, save
 from holdfast.engines.transform import encode_decode as coding
 from holdfast.engines.transform import history, safeguards, templates, tokens
 from holdfast.engines.transform.ff1 import RADIX_MAX
@@ -55,8 +53,6 @@ from holdfast.engines.transform.records import (
     template_of,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-
-R = TypeVar("R", bound=Record)
 
 _PAGE = 25
 """How many tokens to delete in one write, without yielding to the event loop."""

@@ -1,7 +1,5 @@
 """Generates values that match a template's pattern. The same pattern always gives the same values. No I/O."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import itertools

@@ -3,8 +3,6 @@
 Variable names follow the standard. The minimum domain size follows its revision.
 """
 
-from __future__ import annotations
-
 from cryptography.hazmat.primitives.ciphers import Cipher
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import ECB

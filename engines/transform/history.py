@@ -4,8 +4,6 @@ Invariant: `encode` and `decode` reject a value that an earlier encoding decodes
 check, because their values have passed this one. Returning to an earlier encoding therefore restores all its values.
 """
 
-from __future__ import annotations
-
 import hashlib
 from itertools import takewhile
 

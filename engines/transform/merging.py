@@ -4,8 +4,6 @@ A transformation is disabled by emptying its `allowed_roles`. Decoding depends o
 are never overwritten either.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 

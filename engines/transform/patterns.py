@@ -1,7 +1,5 @@
 """Splits a template's pattern into its elements, and asks RE2 what each of them matches."""
 
-from __future__ import annotations
-
 import re
 
 from holdfast.engines.transform.templates import compile_pattern

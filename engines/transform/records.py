@@ -12,8 +12,6 @@ gone/<name>              exists while the tokens of a deleted transformation are
 due/...                  the index of token expiration times
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from string import ascii_lowercase, ascii_uppercase, digits

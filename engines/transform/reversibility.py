@@ -3,8 +3,6 @@
 FF1 has no integrity check: it decrypts any text of its alphabet. A wrong result can therefore only be prevented.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Sequence
 

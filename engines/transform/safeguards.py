@@ -1,7 +1,5 @@
 """Rejects the changes that would make FPE values decode wrongly, and reports transformations that already may."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 

@@ -3,8 +3,6 @@
 As in Vault, patterns use RE2, so matching time is linear in the length of the value for any pattern.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable, Sequence

@@ -2,8 +2,6 @@
 without the token.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

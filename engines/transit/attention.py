@@ -1,7 +1,5 @@
 """The transit engine's checks for `sys/attention`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from holdfast.core.plugin import StorageView

@@ -5,8 +5,6 @@ A backup is base64-encoded JSON, with RSA and curve parameters as JSON integers.
 edition lacks are identified by name instead of by number.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Handlers for `keys/<name>/csr` and `keys/<name>/set-certificate`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

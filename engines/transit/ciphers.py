@@ -9,8 +9,6 @@ Vault has no ML-KEM format. Holdfast uses HPKE (RFC 9180, base mode) with HKDF-S
 associated data as `info`.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Any, Protocol

@@ -3,8 +3,6 @@
 Vault ignores a malformed parameter that the key does not use, and reports a missing or unsuitable key first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -5,8 +5,6 @@ so that a report reveals nothing about them. Nothing is indexed: a restored snap
 at any time, and an earlier release would not maintain the index.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator

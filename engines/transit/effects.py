@@ -1,7 +1,5 @@
 """Maps the operations on a transit key to all routes that perform them, so that policies cover each route."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.effects import Check, Effect, Via
 

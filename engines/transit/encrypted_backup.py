@@ -1,7 +1,5 @@
 """Handlers for `sealed-backup` and `sealed-restore`: key backups that only this mount can decrypt."""
 
-from __future__ import annotations
-
 import base64
 
 import msgspec

@@ -1,7 +1,5 @@
 """Handlers for `encrypt`, `decrypt`, `rewrap` and `datakey`. None modifies a key, but `encrypt` may create one."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

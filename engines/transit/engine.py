@@ -1,7 +1,5 @@
 """The transit engine's routes and periodic work."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

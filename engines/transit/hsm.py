@@ -3,8 +3,6 @@
 See also `core/plugin/helpers/crypto/hsm.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Encryption with a key in an HSM, using the ciphertext formats of `ciphers.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.core.plugin import Compute

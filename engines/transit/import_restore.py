@@ -4,8 +4,6 @@ Imported keys use Vault's wrapping format: a 32-byte AES key, encrypted with RSA
 key, followed by the target key, wrapped with that AES key (AES-KWP, RFC 5649).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Inputs and outputs have no version prefix, so the caller must store the version id.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Mapping
 from typing import Any

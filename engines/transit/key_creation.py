@@ -1,7 +1,5 @@
 """Creation of keys and key versions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Protocol

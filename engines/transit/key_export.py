@@ -1,7 +1,5 @@
 """Handlers for `export` and `byok-export`."""
 
-from __future__ import annotations
-
 import base64
 
 from cryptography.hazmat.primitives import hashes, keywrap

@@ -1,7 +1,5 @@
 """Key rotation: on request, and automatically at `Key.rotates_at`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime, timedelta
 

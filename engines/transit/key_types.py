@@ -4,8 +4,6 @@ A private key is stored as raw bytes (AEAD, HMAC), as a seed (Ed25519, ML-DSA, M
 public key is stored as SubjectPublicKeyInfo, except for Ed25519 (32 raw bytes).
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 `Key` contains no secrets, so it can be cached. The secrets are in one `Material` record per version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Handlers for `keys` and `config/keys`: create, read, configure, rotate, trim and delete keys."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

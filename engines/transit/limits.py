@@ -1,7 +1,5 @@
 """Size limits, chosen so that every output fits into the request that reverses it."""
 
-from __future__ import annotations
-
 from holdfast.proto.errors import InvalidArgument
 
 DATA_BYTES_MAX = 768 * 1024

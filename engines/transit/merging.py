@@ -1,7 +1,5 @@
 """Merges the transit keys of two histories (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from functools import partial
 from typing import Any, NamedTuple

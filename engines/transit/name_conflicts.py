@@ -1,7 +1,5 @@
 """Reports and repairs a live and a deleted key with one name, which releases up to 0.5.0 can store."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

@@ -1,7 +1,5 @@
 """Signatures and hashes in Vault's formats."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

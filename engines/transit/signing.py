@@ -1,7 +1,5 @@
 """Handlers for `sign`, `verify` and `hmac`. None modifies a key."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hmac as hmacs

@@ -1,7 +1,5 @@
 """The paths that store the keys of a Vault snapshot. Unlike `restore`, they leave no trace in a key's metadata."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Integer, Object, Response, StorageView, Text

@@ -4,8 +4,6 @@ deleted/<name>        the key record with its deletion and purge times (`Deleted
 purge/<hour>/<name>   an index of scheduled purges, by hours since the Unix epoch
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

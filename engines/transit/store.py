@@ -14,8 +14,6 @@ All records of a key change atomically in one batch. Key ids are random, so a ke
 never uses the previous key's material.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

@@ -1,7 +1,5 @@
 """Handlers for `versions`: create, import, update and list key versions with their usage attributes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

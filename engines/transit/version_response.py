@@ -1,7 +1,5 @@
 """Version ids and the response format of a key version. No I/O."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.core.plugin.helpers import version_ids

@@ -1,10 +1,8 @@
 """The context of one AWS request: operations use it to call core and to resolve secret ids."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import structlog
@@ -20,8 +18,6 @@ from holdfast.gateways.aws.validation import validation_error
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, data_of, request_of
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
-
-T = TypeVar("T")
 
 Handle = Callable[[Request], Awaitable[Response]]
 
@@ -61,7 +57,7 @@ class Account:
         """The path of the secrets mount, including its namespace."""
         return f"{self._call.namespace.strip('/')}/{self.places.secrets}".strip("/")
 
-    def parameters(self, form: type[T]) -> T:
+    def parameters[T](self, form: type[T]) -> T:
         """Decode and validate the request's body. Errors never quote it."""
         check_value_count(self._body)
         try:

@@ -3,8 +3,6 @@
 Programs such as Terraform's provider match AWS's messages, so a message begins with AWS's sentence where that is known.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

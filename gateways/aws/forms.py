@@ -1,7 +1,5 @@
 """Parameter types that several operations share, with the limits that AWS documents."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -4,8 +4,6 @@ Every operation is a POST to "/", named by the X-Amz-Target header (JSON 1.1). `
 modules translate operations to core requests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Awaitable, Callable, Mapping

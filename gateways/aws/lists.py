@@ -1,7 +1,5 @@
 """Operations on several secrets: filtered lists and batch reads."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from typing import Annotated, Any, Literal, NamedTuple

@@ -4,8 +4,6 @@ A name is a path in the mount. AWS allows the segments "", "." and "..", which p
 leading "%", which AWS names cannot contain.
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec

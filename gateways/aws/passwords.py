@@ -1,7 +1,5 @@
 """The GetRandomPassword operation of AWS Secrets Manager."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The operations on resource policies."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

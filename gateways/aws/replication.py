@@ -1,7 +1,5 @@
 """Replica regions. A region is a secondary cluster, identified by its id in sys/replication or its `aws.region`."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from datetime import datetime, timedelta
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Responses in AWS's JSON protocol. Pure."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, NamedTuple
 

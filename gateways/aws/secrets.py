@@ -1,7 +1,5 @@
 """Operations on one secret: its values, versions and settings."""
 
-from __future__ import annotations
-
 import base64
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Parses and verifies AWS Signature Version 4. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -1,7 +1,5 @@
 """Reports a request that violates AWS's service description, with AWS's error code and wording. Pure."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -1,7 +1,5 @@
 """`/certificates` and `/deletedcertificates`: the PKI engine's managed certificates."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Any

@@ -1,7 +1,5 @@
 """The `azure` section of node.yaml, and the mapping from host names to vaults. Pure."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -1,7 +1,5 @@
 """Translates errors to Azure's format, statuses and codes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.gateways.azure.config import VaultHost

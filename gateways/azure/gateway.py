@@ -3,8 +3,6 @@
 `keys.py`, `secrets.py` and `certificates.py` translate the paths; `login.py` serves the token endpoints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 from holdfast.common.json_codec import dumps

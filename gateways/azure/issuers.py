@@ -2,8 +2,6 @@
 or else by its own name.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

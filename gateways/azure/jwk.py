@@ -1,7 +1,5 @@
 """JSON Web Keys (RFC 7517), and Azure's names of key types, curves and operations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`/keys` and `/deletedkeys`: the transit engine's keys, each version with its attributes."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

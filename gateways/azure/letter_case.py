@@ -6,8 +6,6 @@ may create an object finds the stored name first, because it would not fail. Its
 spelling was created in between, both steps are repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec

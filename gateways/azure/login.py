@@ -2,8 +2,6 @@
 client sends an assertion. The access token is a Holdfast token.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.core.request import Operation

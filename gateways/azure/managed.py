@@ -4,8 +4,6 @@ Azure exposes each certificate's key under `/keys`, and the certificate together
 Through those paths they can be read and used, but not changed.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.core.request import Operation

@@ -3,8 +3,6 @@
 Nothing is cached, so every check of a login applies to every request (`auth/jwt/bearer.py`).
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec

@@ -1,7 +1,5 @@
 """Converts certificate policies between Azure's format and the PKI engine's. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The attributes with which Azure's API says whether a deletion can be undone."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,12 +1,10 @@
 """Parses a request to Azure's API: its vault, path, parameters and caller. Pure."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -17,8 +15,6 @@ from holdfast.gateways.common.call import Call, timeout_of, token_of
 from holdfast.gateways.common.forms import TooManyFields, parse_form, unquote
 from holdfast.gateways.common.validation import describe_validation_error
 from holdfast.proto.errors import InvalidArgument
-
-T = TypeVar("T")
 
 KINDS = ("secrets", "keys", "certificates")
 _OURS = re.compile(
@@ -51,7 +47,7 @@ class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return f"<AzureRequest {self.method}>"
 
-    def parameters(self, form: type[T]) -> T:
+    def parameters[T](self, form: type[T]) -> T:
         """Decode and validate the JSON body. Raises InvalidArgument, which never quotes the body."""
         check_value_count(self.body)
         try:

@@ -3,8 +3,6 @@
 Azure has several ways to express them, such as P1Y or a time before expiry, and a read returns the one that was used.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from typing import Any

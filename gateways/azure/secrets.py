@@ -1,7 +1,5 @@
 """`/secrets` and `/deletedsecrets`: the KV engine's secrets, as strings."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

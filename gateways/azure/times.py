@@ -1,7 +1,5 @@
 """Converts between Azure's Unix seconds and the engines' RFC 3339 times. Pure."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from holdfast.proto.errors import InvalidArgument

@@ -1,7 +1,5 @@
 """Makes a client replace a cached token that is no longer valid, as after a restore or a failover. Pure."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """The context of one Azure request: the handlers of secrets, keys and certificates use it to call core."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, NamedTuple
 from urllib.parse import quote

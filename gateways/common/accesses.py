@@ -4,8 +4,6 @@ The first read of a secret each day is also a write. If that write fails (the di
 unavailable), the read succeeds without recording the date.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 

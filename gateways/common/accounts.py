@@ -1,7 +1,5 @@
 """Counts the request and the response of a call in the node's byte budget (core/fairness/DESIGN.md)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,9 +1,6 @@
 """Receives request bodies, and parses a large body only after its token is verified."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -19,8 +16,6 @@ from holdfast.gateways.common.limits import (
     UNAUTHENTICATED_ESCAPES_MAX,
 )
 from holdfast.proto.errors import InvalidArgument, Unavailable
-
-T = TypeVar("T")
 
 Authenticate = Callable[[Request], Awaitable[None]]
 """`Core.authenticate`."""
@@ -54,7 +49,7 @@ class BodyParser:
         """Have core reject the request, with rate limits and audit entries as usual, unless its token is valid."""
         await self._authenticate(request_of(call, operation, path))
 
-    async def parse(
+    async def parse[T](
         self, call: Call, operation: Operation, path: str, body: bytes, parse: Callable[[bytes], T]
     ) -> tuple[T, Call]:
         """Return `parse(body)`, and the call with its remaining timeout. A large body requires a valid token, and an

@@ -3,8 +3,6 @@
 The parsers raise InvalidArgument, which names the field and never quotes its value.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Mapping

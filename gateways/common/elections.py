@@ -1,7 +1,5 @@
 """Carries HTTP requests across a leader change, because not all clients retry, and few retry a write safely."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Encoding a response as JSON: stored JSON is copied, and data with many values is encoded in the JSON thread."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

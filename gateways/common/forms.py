@@ -3,8 +3,6 @@
 The results are those of `urllib.parse`, which takes about a microsecond and 150 bytes of memory for each "%".
 """
 
-from __future__ import annotations
-
 import re
 
 _ESCAPE = re.compile(rb"%(?=[0-9A-Fa-f]{2})")

@@ -1,7 +1,5 @@
 """The node's health state, which all protocols report."""
 
-from __future__ import annotations
-
 import enum
 
 import msgspec

@@ -4,14 +4,12 @@ A gateway passes in one function that parses the call's metadata and one that ha
 HoldfastError.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 import structlog
@@ -38,9 +36,6 @@ DEADLINE_GRACE_S = 1.0
 
 SWEEP_INTERVAL_S = 0.5
 
-S = TypeVar("S")
-M = TypeVar("M")
-R = TypeVar("R")
 
 log = structlog.stdlib.get_logger(__name__)
 _verbose = logging.getLogger(__name__).isEnabledFor
@@ -133,7 +128,7 @@ class Interceptor:
             for entry, call in calls
         ]
 
-    async def serve(
+    async def serve[S, M, R](
         self,
         entry: Entry,
         read: Callable[[S, str], Call],

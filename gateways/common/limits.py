@@ -1,7 +1,5 @@
 """The limits of the client-facing APIs. At a limit the caller gets a clear error, never a stall."""
 
-from __future__ import annotations
-
 RECEIVED_BYTES_MAX = 2 * 1024 * 1024
 """The largest incoming message: a secret of 1 MiB plus its envelope. It is received before its token is verified."""
 

@@ -1,7 +1,5 @@
 """What a protocol supplies so that its reads are served in batches (`gateways/batched_reads.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

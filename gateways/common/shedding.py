@@ -4,8 +4,6 @@ Unauthenticated requests wait in a lane that admits a small amount of work in ea
 rejected when the lane is full or too slow. See "Overload" in gateways/DESIGN.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter, OrderedDict

@@ -3,8 +3,6 @@
 Any node accepts a restore. It receives and verifies the whole file, and then tells the leader where the file is.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing
 

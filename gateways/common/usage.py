@@ -1,7 +1,5 @@
 """Counts the resources in use on a node, so that a limit applies to all of its processes together."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from holdfast.core.fairness.tally import BUCKETS, CELL_BYTES, NamedTallies, Tally

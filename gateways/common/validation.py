@@ -2,8 +2,6 @@
 can be as sensitive as a secret.
 """
 
-from __future__ import annotations
-
 import binascii
 from collections.abc import Sequence
 

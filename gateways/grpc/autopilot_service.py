@@ -1,8 +1,6 @@
 """holdfast.v1.AutopilotService: the health of the cluster's members, and autopilot's configuration."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """gRPC's message framing: a compression flag byte, a four-byte length, then the message."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

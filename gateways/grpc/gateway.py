@@ -1,7 +1,5 @@
 """gRPC over ASGI: finds the method, reads its message, runs the call in the interceptor, and sends the result."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing

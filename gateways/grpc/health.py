@@ -1,8 +1,6 @@
 """grpc.health.v1: every service is SERVING while the node is active or standby."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Sequence

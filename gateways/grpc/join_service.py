@@ -1,8 +1,6 @@
 """holdfast.v1.JoinService: a new node redeems a join token for its certificate and membership."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Messages of this service carry shares, OTPs and encoded tokens: they are never l
 """
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Converts between the JSON of KV version 2 and the messages of holdfast.v1."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime

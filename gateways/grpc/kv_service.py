@@ -1,8 +1,6 @@
 """holdfast.v1.KvService: the typed API of the KV engine. Each method is one core request with Vault's paths."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any

@@ -1,8 +1,6 @@
 """holdfast.v1.LogicalService: generic access to any path."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Awaitable, Callable
 from typing import Any

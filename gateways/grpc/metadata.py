@@ -1,7 +1,5 @@
 """A gRPC call's metadata, read from its HTTP/2 headers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

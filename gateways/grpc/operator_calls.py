@@ -1,7 +1,5 @@
 """Helpers for services whose methods map to `sys/` paths. They convert between messages and core requests."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The ordinary read of the gRPC API: KvService.Get with one uncompressed message. Pure."""
 
-from __future__ import annotations
-
 from google.protobuf.message import DecodeError
 
 from holdfast.core.request import Operation, Request, Response

@@ -5,12 +5,10 @@ only in their package name.
 """
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf import descriptor_pb2
 from google.protobuf.descriptor import FileDescriptor
@@ -22,9 +20,6 @@ from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.rpc import Rpc, methods_of, streaming_rpc
 
 _ALPHA = pb.DESCRIPTOR.services_by_name["ServerReflection"]
-
-
-T = TypeVar("T")
 
 
 class Reflection:
@@ -77,7 +72,7 @@ class Reflection:
             _fail(response, code_pb2.NOT_FOUND, "this node has no file or symbol with that name")
         return response
 
-    def _find(self, look: Callable[[Any], T]) -> T:
+    def _find[T](self, look: Callable[[Any], T]) -> T:
         """Look a symbol up in both descriptor pools. Raises KeyError if neither has it."""
         try:
             return look(self._pools[0])

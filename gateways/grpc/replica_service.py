@@ -1,8 +1,6 @@
 """holdfast.v1.ReplicaService: digests of this node's copy of the state."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.rpc import probe

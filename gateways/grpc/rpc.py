@@ -4,10 +4,8 @@ A unary method is `async def Name(self, message, call) -> reply`. A server-strea
 client-streaming method, `message` is an async iterator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from google.protobuf.message import Message
@@ -15,8 +13,6 @@ from google.protobuf.message_factory import GetMessageClass
 
 from holdfast.gateways.common.interceptor import Entry
 from holdfast.gateways.common.limits import LIST_MESSAGE_BYTES_MAX, RECEIVED_BYTES_MAX
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _MARK = "holdfast_entry"
 
@@ -47,7 +43,7 @@ def wrapping_rpc[F: Callable[..., Any]](handler: F) -> F:
     return _marked(handler, wraps=True)
 
 
-def streaming_rpc(*, lasts_s: float, counted: bool = True) -> Callable[[F], F]:
+def streaming_rpc[F: Callable[..., Any]](*, lasts_s: float, counted: bool = True) -> Callable[[F], F]:
     """Mark a streaming method.
 
     lasts_s: its maximum duration; math.inf for no limit. counted: whether the limit on streams applies; False for a

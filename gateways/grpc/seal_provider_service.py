@@ -1,8 +1,6 @@
 """holdfast.v1.SealProviderService: manages auto-unseal providers while the cluster runs."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message

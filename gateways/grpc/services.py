@@ -1,7 +1,5 @@
 """The table of a node's gRPC services. The composition root provides their implementations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,8 +1,6 @@
 """holdfast.v1.SnapshotService: saves and restores snapshots of the cluster."""
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing

@@ -4,8 +4,6 @@ Init and Unseal carry shares and the root token: their messages are never logged
 """
 # ruff: noqa: N802 - method names are the protocol's
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

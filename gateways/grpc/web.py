@@ -3,8 +3,6 @@
 It passes through proxies that speak only HTTP/1 (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-WEB.md).
 """
 
-from __future__ import annotations
-
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.http.exchange import Headers
 

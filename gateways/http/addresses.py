@@ -1,7 +1,5 @@
 """Determines a client's address: from the socket, a PROXY protocol header or X-Forwarded-For."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import struct

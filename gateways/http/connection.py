@@ -1,7 +1,5 @@
 """One client connection: the PROXY header, the TLS handshake, the choice of HTTP version, and backpressure."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import select

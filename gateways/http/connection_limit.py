@@ -1,7 +1,5 @@
 """The limit on client connections. Peers and secondaries use the cluster port, so it never affects them."""
 
-from __future__ import annotations
-
 import resource
 from collections import OrderedDict
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """One request and its response, as the ASGI application sees them. HTTP/1 and HTTP/2 each supply the encoding."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from abc import ABC, abstractmethod

@@ -3,8 +3,6 @@
 Passing a step to a thread costs more CPU time than a typical step, so only steps that may be slow go there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -4,8 +4,6 @@ That package's decoder costs more CPU time than the rest of a small call. This o
 field is transmitted as a literal, so a repeated field costs one list lookup.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 
@@ -28,7 +26,7 @@ _VALUE = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
 _CONNECTION_HEADERS = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"))
 _STATIC_NAMES = {name: index for index, (name, _) in enumerate(_STATIC, 1)}
 
-_Entry = tuple[Field, int, bool]
+type _Entry = tuple[Field, int, bool]
 """A field, its size as HPACK defines it, and whether HTTP/2 permits it in a request."""
 
 

@@ -3,8 +3,6 @@
 The parser is strict: it rejects every request whose length a proxy could interpret differently.
 """
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """HTTP/2 (RFC 9113), without server push and without the deprecated stream priorities."""
 
-from __future__ import annotations
-
 import re
 import struct
 from collections import deque

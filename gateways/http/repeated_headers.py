@@ -5,8 +5,6 @@ before. If the first token counted, it could never subscribe after a new login. 
 outgrow the limit during an outage. In both cases it would serve its cache forever.
 """
 
-from __future__ import annotations
-
 import re
 
 SUBSCRIPTION = b"GET /v1/sys/events/subscribe/"

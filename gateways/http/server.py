@@ -1,7 +1,5 @@
 """Accepts connections on listening sockets, and holds the state that the connections share."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

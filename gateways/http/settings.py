@@ -1,7 +1,5 @@
 """The settings of one client listener. The names and defaults are those of Vault's `listener` block."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Creates the listening sockets of the client ports."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

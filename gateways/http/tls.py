@@ -4,8 +4,6 @@ Python's `ssl` module cannot request a client certificate without verifying it. 
 verifies the certificate against its roles at login, and any other request is authenticated by its token.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Serves the web UI's files under /ui/. The files are public and need no key, so a sealed node serves them too."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

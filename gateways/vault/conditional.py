@@ -4,8 +4,6 @@ No stored time covers every change, such as another default issuer, a restore or
 body as modified when it first serves it. That can cost a client one needless download.
 """
 
-from __future__ import annotations
-
 from datetime import UTC
 from email.utils import formatdate, parsedate_to_datetime
 

@@ -1,7 +1,5 @@
 """Cross-origin resource sharing (CORS) for Vault's API, with the behaviour of Vault."""
 
-from __future__ import annotations
-
 from holdfast.core.http_settings import HttpSettings
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.http.exchange import send_error

@@ -1,7 +1,5 @@
 """Builds the responses for Vault's clients where Holdfast differs from Vault."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path

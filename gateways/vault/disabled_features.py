@@ -4,8 +4,6 @@ Only parameters that a write rejects are listed (`core/mounts/vault_parameters.p
 ignored parameter is not reported: Terraform would plan a change whenever its configuration has another value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -2,8 +2,6 @@
 match. Pure.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Vault's `sys/events/subscribe`: sends the events of a subscription over a WebSocket, as CloudEvents in JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Sequence

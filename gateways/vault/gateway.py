@@ -4,8 +4,6 @@ All paths go to core's router. Statuses, phrases and fields depend on the resolv
 which are streamed or bypass the request limit, are recognized by their exact text: no namespace has them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import copy_context
 from functools import partial

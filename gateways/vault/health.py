@@ -1,7 +1,5 @@
 """`sys/health` for load balancers: the HTTP status reports the node's state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

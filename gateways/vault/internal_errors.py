@@ -1,7 +1,5 @@
 """The failures that Vault reports as internal errors. In Vault mode they get status 500 and keep their text. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

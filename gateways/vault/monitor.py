@@ -4,8 +4,6 @@ Every read is authorized and audited, so the stream ends when its token is revok
 as when it is sealed, a last page has the lines that say why.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

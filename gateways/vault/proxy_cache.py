@@ -5,8 +5,6 @@ an interval it sends each token's paths to `sys/capabilities-self`, and stops se
 it ignores every error of that check, unless the message has "permission denied".
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec

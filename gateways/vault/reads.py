@@ -1,7 +1,5 @@
 """The ordinary read of Vault's API: a GET request without a query, a body or any special treatment. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from holdfast.core.mounts.resolved_route import ResolvedRoute

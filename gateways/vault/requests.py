@@ -1,7 +1,5 @@
 """Parses a request to Vault's API: its operation, path, parameters and caller. Pure."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import posixpath

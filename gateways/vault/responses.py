@@ -1,7 +1,5 @@
 """Builds responses in the format of Vault's HTTP API. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

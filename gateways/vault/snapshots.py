@@ -1,7 +1,5 @@
 """Vault's `sys/storage/raft/snapshot`: GET downloads a snapshot, and POST uploads one to restore or to load."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from string import punctuation

@@ -1,7 +1,5 @@
 """Changes the responses that Vault mode gives another status or shape, where no handler needs to know of it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlencode

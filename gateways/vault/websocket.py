@@ -3,8 +3,6 @@
 The `websockets` package checks the handshake, and encodes and parses the frames.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

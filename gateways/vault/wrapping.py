@@ -1,7 +1,5 @@
 """The other ways in which Vault's clients present a wrapping token. Pure."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

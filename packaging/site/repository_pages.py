@@ -3,8 +3,6 @@
 The navigation follows the manual's index pages, so there is no second list to maintain.
 """
 
-from __future__ import annotations
-
 import functools
 import posixpath
 import re

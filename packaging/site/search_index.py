@@ -3,8 +3,6 @@
 Sphinx's own search needs every word of a question on the page, and does not weigh rare words more.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 from collections import defaultdict

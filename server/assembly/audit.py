@@ -1,7 +1,5 @@
 """A node's audit devices, and the check of the disks that they and the stores write to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.server.assembly.base import BaseParts

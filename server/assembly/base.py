@@ -1,7 +1,5 @@
 """The first part of a node: its clocks, plugins, stores, metrics and peer network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Assembles the gateways behind the client ports, in the same way for the main process and for each worker."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

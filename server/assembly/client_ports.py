@@ -1,7 +1,5 @@
 """All client listeners of one process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

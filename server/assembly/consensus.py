@@ -1,7 +1,5 @@
 """The replicated state of a node: Raft, the cluster's clock, the seal, and replication between clusters."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The secrets engines whose changes are events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.core.watch.events import Describer

@@ -1,7 +1,5 @@
 """The last part of a node: its client ports, its workers and its metrics port."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Assembles the gRPC services of a node's main process."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.cluster.raft.consensus import Consensus

@@ -1,7 +1,5 @@
 """The summary of a node's service, for health checks, metrics and the leader."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 

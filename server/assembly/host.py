@@ -1,7 +1,5 @@
 """What a node needs from the machine that it runs on. `machine.py` is the real one, and a simulation has its own."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass

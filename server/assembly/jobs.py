@@ -1,7 +1,5 @@
 """The background jobs of a node. Each runs in a `LeaderLoop` on every node, and asks whether it has work there."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Access to the root key: joining a cluster, sealing and unsealing."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.cluster.replication.downstream import check_dr_secondaries_current

@@ -1,7 +1,5 @@
 """The references from earlier parts of a node to later ones."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """The work that no request asks for: upkeep, snapshots and self-initialization. Most of it acts only on the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial

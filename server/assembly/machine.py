@@ -1,7 +1,5 @@
 """The host of a node that runs as `holdfastd`: RocksDB, TLS connections and real disks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """What a node knows about the other members: their health and their settings."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.server.assembly.audit import AuditParts

@@ -1,7 +1,5 @@
 """The job that sends notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.cluster.raft.consensus import Transition, TransitionListener

@@ -1,7 +1,5 @@
 """The `sys/` mounts for operating a node and its cluster. Their handlers are in `server/sys/`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -3,8 +3,6 @@
 A component registers by having the method of one of the protocols below. No list names it, so none can omit it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from typing import Protocol, runtime_checkable

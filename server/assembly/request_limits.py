@@ -1,7 +1,5 @@
 """Connects rate limits, lease quotas and network rules to the node's metrics and audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.raft.consensus import Consensus

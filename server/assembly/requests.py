@@ -1,7 +1,5 @@
 """The request pipeline and the watches, and the calls by which other members send requests."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 

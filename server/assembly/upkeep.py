@@ -1,7 +1,5 @@
 """The leader's background maintenance jobs. A performance secondary runs them for its local records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What the main process shares with its workers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from holdfast.gateways.asgi import App

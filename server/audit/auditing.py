@@ -1,7 +1,5 @@
 """Node-level auditing: events without a request, device tests and search."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 If no member passes a test, the leader stays: each leader change discards the key shares submitted for a recovery.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Carries audit searches between nodes over the peer transport."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Turns the `audit` section of node.yaml into the device types and the declared devices of a process."""
 
-from __future__ import annotations
-
 import os
 import re
 import sysconfig

@@ -4,8 +4,6 @@ A member whose entry is rejected reports that like any other outage, so the rank
 audit needs more than that, and `fitness.py` tests the members for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Finds the settings that cover only a part of a vault. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from holdfast.common.azure_vault import (

@@ -1,7 +1,5 @@
 """`sys/azure-vault`: reports a namespace's vault to `holdfast azure-vault`, and its gaps to `sys/diagnostics`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, replace
 

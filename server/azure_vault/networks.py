@@ -1,7 +1,5 @@
 """Finds the network rules that apply to a vault's mounts."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A role grants only the routes that the Azure gateway uses, so it cannot export a
 several matching patterns only the most specific applies, so all roles spell a route alike, and can then be combined.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 

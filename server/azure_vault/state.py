@@ -1,7 +1,5 @@
 """Reads a vault's state from the records of its mounts, policies and network rules. A vault has no record itself."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Every node with the same secret derives the same CA certificate, byte for byte, 
 unsealed for another to obtain or renew a certificate. The CA key exists only in memory.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

@@ -4,8 +4,6 @@ Peers identify a node by the common name of its certificate (its node id), regar
 subject alternative names. Certificates follow RFC 5280 as enforced by OpenSSL's strict mode.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import stat

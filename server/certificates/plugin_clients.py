@@ -3,8 +3,6 @@
 The listener accepts any client certificate, but the plug-in API promises a verified chain in `ctx.certificates`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ New connections to the API, peer and metrics ports use the reloaded certificates
 if validation fails, the current certificates remain in use.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from datetime import timedelta

@@ -3,8 +3,6 @@
 Each wall clock is expressed as an offset from the leader's monotonic clock, so that readings of different ages compare.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Sequence
 from statistics import median_low

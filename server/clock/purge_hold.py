@@ -7,8 +7,6 @@ Each node keeps the hold and the latest time in a file, and followers copy the l
 restarts and elections without an entry in the log, also on a secondary.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Exchanges clock readings between the leader and its followers, and acts on a clock that is wrong."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A node's side of binary plug-ins: its settings, their checks, and the list of the files that it must have."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pwd

@@ -1,7 +1,5 @@
 """`holdfastd config convert`: writes the node.yaml that corresponds to a Vault configuration."""
 
-from __future__ import annotations
-
 import os
 import textwrap
 from pathlib import Path

@@ -3,8 +3,6 @@
 Otherwise an unreadable key or another node's certificate would fail later, with a less clear error.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable

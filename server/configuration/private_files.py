@@ -1,7 +1,5 @@
 """Decides whether a file that holds a key or a secret is exposed to the machine's other users."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finds the insecure settings of a node's configuration. `common/insecure.py` explains how they are treated."""
 
-from __future__ import annotations
-
 from holdfast.cluster.seal.providers import credentials
 from holdfast.common.insecure import Risk, is_loopback, url_risks
 from holdfast.server.config import NodeConfig, client_listeners, parse_address

@@ -1,7 +1,5 @@
 """Checks that the configured certificates are usable and are not about to expire."""
 
-from __future__ import annotations
-
 import ipaddress
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Checks the status that this node and its peers report: seal, leader, clock and replication."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

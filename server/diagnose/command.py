@@ -1,7 +1,5 @@
 """`holdfastd diagnose`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

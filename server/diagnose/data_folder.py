@@ -1,7 +1,5 @@
 """Checks the data folder: ownership, free space, file system type and fsync."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import stat

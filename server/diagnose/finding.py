@@ -1,7 +1,5 @@
 """The input (Context) and output (Finding) of a diagnostic check."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

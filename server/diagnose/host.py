@@ -1,7 +1,5 @@
 """Checks the host's resource limits, swap and core dumps."""
 
-from __future__ import annotations
-
 import resource
 import sys
 from collections.abc import Iterator

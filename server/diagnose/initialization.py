@@ -1,7 +1,5 @@
 """Checks what the `initialize` section would do after a loss of data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.server.diagnose.finding import Context, Finding, warned

@@ -1,7 +1,5 @@
 """Checks that the extras which the node's configuration needs are installed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.server.diagnose.finding import Context, Finding, failed

@@ -1,7 +1,5 @@
 """Tests whether another process holds a file lock."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Checks DNS names, ports and connectivity to each peer."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

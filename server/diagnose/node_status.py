@@ -1,7 +1,5 @@
 """Queries a node's status through the unauthenticated API calls."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

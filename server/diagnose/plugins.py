@@ -1,7 +1,5 @@
 """Checks that this node could run every registered binary plug-in if it became the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

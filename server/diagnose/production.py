@@ -4,8 +4,6 @@ A node serves without these settings, so they only warn. `client/cli/operator/pr
 of the whole cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.server.config import NodeConfig, client_listeners

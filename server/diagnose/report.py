@@ -1,7 +1,5 @@
 """Runs the checks of `holdfastd diagnose` concurrently and formats their findings."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Sequence

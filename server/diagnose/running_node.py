@@ -1,7 +1,5 @@
 """Reports the running node's own checks. Only it knows the current members, its loaded certificates and its sandbox."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed

@@ -1,7 +1,5 @@
 """Finds out whether the snapshot target holds the backups of an earlier cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Every member keeps dialing all others, even while it is sealed or has no leader.
 sessions of other kinds, which do not count.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from pathlib import Path

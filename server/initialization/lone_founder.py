@@ -1,7 +1,5 @@
 """Reports a member whose file would let it found a second cluster without asking any other node."""
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.server.initialization.survey import Survey
 from holdfast.server.service.checks import Check, FailedCheck

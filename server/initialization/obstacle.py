@@ -1,7 +1,5 @@
 """Why self-initialization does not proceed."""
 
-from __future__ import annotations
-
 
 class Obstacle(Exception):
     """summary: the cause and the remedy, which anyone may read without a token. detail: only for the log."""

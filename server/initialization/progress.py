@@ -1,7 +1,5 @@
 """The stored progress of a self-initialization. The cluster serves no client while it exists."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import msgspec

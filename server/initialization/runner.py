@@ -1,7 +1,5 @@
 """Runs the declared requests on the leader, from wherever an earlier run stopped, and revokes the root token."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

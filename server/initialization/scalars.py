@@ -1,7 +1,5 @@
 """Keeps YAML from rewriting the identifiers, versions and passwords in declared requests, which have no schema."""
 
-from __future__ import annotations
-
 import re
 
 import yaml

@@ -1,7 +1,5 @@
 """Self-initialization: the loop that takes a cluster from empty nodes to serving clients."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 

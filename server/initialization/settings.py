@@ -1,7 +1,5 @@
 """The `initialize` section of node.yaml."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Establishes that no cluster exists yet: all configured nodes are empty, with no backup and no member's contact."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from pathlib import Path

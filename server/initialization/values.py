@@ -3,8 +3,6 @@
 Their values are often secrets, so no error quotes one.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Container, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Holds a new cluster back until the surveyed nodes vote, so that its first write survives the loss of a minority."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus, ConsensusStatus

@@ -1,7 +1,5 @@
 """Automatic joining (`cluster.retry_join`): a node without a cluster asks the leader to add it. See DESIGN.md."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable

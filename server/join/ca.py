@@ -1,7 +1,5 @@
 """`sys/cluster-ca`: the CA key that signs the certificates of joining nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ the CA. If the fingerprint matches, a second connection trusts only that CA, ver
 secret.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

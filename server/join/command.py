@@ -1,7 +1,5 @@
 """`holdfastd join`: adds this machine to a running cluster with a join token."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The paths `sys/cluster-ca`, `sys/join-token`, `sys/join-node` and `sys/join`. See "Joining by token" in DESIGN.md."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Validates the parameters of join requests: node ids, hosts, addresses and keys."""
 
-from __future__ import annotations
-
 import binascii
 import ipaddress
 from collections.abc import Mapping

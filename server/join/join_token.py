@@ -6,8 +6,6 @@ The fingerprint is the SHA-256 of the SubjectPublicKeyInfo (RFC 7469, section 2.
 certificates. It authenticates the cluster to the new node. The secret authenticates the new node to the cluster.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 The addresses alone do not decide that: the node may be on the same machine or have a tunnel. So it tries to connect.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from holdfast.cluster.peer.dialer import DialFailed

@@ -7,8 +7,6 @@ They are encrypted, and are never replicated to another cluster because they are
     nodes/<node id>    an admitted node: a founding member, or added manually or with a token
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

@@ -1,7 +1,5 @@
 """Connects the join paths to a node, and decides which members may receive the root key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cryptography import x509

@@ -3,8 +3,6 @@
 Any member can change its API address, but only a cluster's sole member its cluster address. See ../join/DESIGN.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 import structlog

@@ -1,7 +1,5 @@
 """Connects the client count's collectors, in every process of every node, to the leader's recorder."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member

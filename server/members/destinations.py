@@ -1,11 +1,8 @@
 """Collects the state of the destinations and the fallbacks from every process of every node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -23,8 +20,6 @@ from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.members.forwarding import call_member
 from holdfast.server.workers.supervisor import QUERY_S, Supervisor
 from holdfast.storage.decoding import decode_message
-
-T = TypeVar("T")
 
 _DESTINATIONS = "destinations"
 _FALLBACKS = "fallbacks"
@@ -58,7 +53,7 @@ class ClusterDestinations:
         """Return the fallbacks that each node is using in a namespace and its descendants."""
         return await self._collect(_FALLBACKS, list[Observation], self._own_fallbacks, namespace)
 
-    async def _collect(
+    async def _collect[T](
         self, call: str, report_type: type[T], read_own: Callable[[str], Awaitable[T]], namespace: str
     ) -> dict[str, T | None]:
         async def read_node(node_id: str) -> T | None:

@@ -1,7 +1,5 @@
 """`sys/feature-level`: reports which members and secondaries support the next feature level, and raises the level."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass

@@ -3,11 +3,9 @@
 The envelope is msgpack. Request data is embedded as JSON bytes, because msgpack integers are limited to 64 bits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -22,7 +20,6 @@ from holdfast.server.members import released_actions
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
 
-T = TypeVar("T")
 Handle = Callable[[Request], Awaitable[Response]]
 
 CORE_REQUEST = "core.request"
@@ -165,7 +162,7 @@ class PeerForwarder:
         """Have the leader verify a request's MFA codes or start its approval."""
         return await self._counted(partial(self._request, authorize_only=True), leader_id, request)
 
-    async def _counted(self, send: Callable[[str, Request], Awaitable[T]], leader_id: str, request: Request) -> T:
+    async def _counted[T](self, send: Callable[[str, Request], Awaitable[T]], leader_id: str, request: Request) -> T:
         outcome = "ERROR"
         try:
             response = await send(leader_id, request)

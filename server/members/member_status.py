@@ -1,7 +1,5 @@
 """The peer call by which a member reports its seal state, its readiness and its version."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """The peer call by which a member reports the highest feature level that it supports."""
 
-from __future__ import annotations
-
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.server.members.forwarding import call_member
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel

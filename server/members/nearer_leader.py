@@ -4,8 +4,6 @@ The leader's own heartbeats cannot tell whether two far followers are near each 
 them. So while they show a far quorum, each voter times calls that the others answer from memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Mapping, Sequence

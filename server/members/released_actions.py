@@ -3,8 +3,6 @@
 A rolling upgrade needs both to work on every node, whichever version the leader runs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """`sys/version-history`: the versions that have run as leader, and when each first did."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 

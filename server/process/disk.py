@@ -6,8 +6,6 @@ votes and in-flight entries. Followers always accept the leader's entries and re
 acknowledgements.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Runs a node's main coroutine on uvloop, and exits without hanging after a fatal error."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -7,8 +7,6 @@ reference counting, so it is collected only when the heap has grown by more than
 collection cannot be split and outlasts an election timeout, so a leader transfers its leadership first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

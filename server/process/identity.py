@@ -4,8 +4,6 @@ Starting a folder under another node id would let it vote twice. A node that was
 (`left_behind`) must not rejoin, even if no other node is reachable to reject it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

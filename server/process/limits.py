@@ -1,7 +1,5 @@
 """Limits for shutdown and the metrics port. Request limits are in gateways/common/limits.py."""
 
-from __future__ import annotations
-
 HTTP_HEAD_BYTES_MAX = 8 * 1024
 HTTP_CONNECTIONS_MAX = 64
 HTTP_TIMEOUT_S = 10.0

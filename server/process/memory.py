@@ -9,8 +9,6 @@ The time grows with the free memory. Later passes may run while the node is serv
 loop between steps, and stop early if the node needs the blocks that they hold.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """Process setup: hardening, garbage collector tuning, signal handlers and the data folder lock."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

@@ -1,7 +1,5 @@
 """`holdfastd recover`: inspects the data folders of stopped nodes and restarts the cluster from the best log."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import sys

@@ -4,8 +4,6 @@ This module locks the folders so that no node starts meanwhile, and reads them c
 `cluster/raft/recovery.py` compares the logs and decides.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

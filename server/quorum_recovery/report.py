@@ -1,7 +1,5 @@
 """Formats recovery reports and plans, as text and as JSON data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,8 +1,6 @@
 """The request that activates a secondary cluster. It goes to the primary's API port, which is verified with the CA in
 the activation token. The primary returns the root key, encrypted to a key that is generated for this request."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

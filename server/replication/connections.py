@@ -1,7 +1,5 @@
 """Connects the request path and the watches of a node to its replication."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from holdfast.cluster.raft.node import RaftNode

@@ -1,7 +1,5 @@
 """Decides whether a promotion begins a drill."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from holdfast.cluster.drill import DRILL_LEVEL, in_drill

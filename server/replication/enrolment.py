@@ -1,7 +1,5 @@
 """Activation of a secondary, on both the primary and the secondary."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import binascii

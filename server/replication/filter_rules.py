@@ -3,8 +3,6 @@
 The rules fail closed: wherever a mount or namespace could be excluded, they exclude every prefix and then list those
 that are sent. Data whose path the rules do not know yet therefore stays at the primary."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Collection

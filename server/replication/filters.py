@@ -1,8 +1,6 @@
 """Paths filters at the primary: stores them, adapts them when mounts and namespaces change, and enforces them on the
 writes of performance secondaries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

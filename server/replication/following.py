@@ -1,7 +1,5 @@
 """Guards the commands that let a primary's data replace this cluster's: `secondary/enable` and `update-primary`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 
@@ -13,7 +11,7 @@ from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.barrier import Barrier
 
-_Enrol = Callable[..., Awaitable[tuple[ReplicationState, tuple[str, ...]]]]
+type _Enrol = Callable[..., Awaitable[tuple[ReplicationState, tuple[str, ...]]]]
 
 _DISABLE_FIRST = {
     Mode.DR: "run `holdfast operator replication disable` here with an operation token, then use a token of the"

@@ -4,8 +4,6 @@ A paths filter excludes only whole mounts and namespaces. The result therefore i
 withheld from a performance secondary, however the filter changed over time and whichever release the primary ran.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.cluster.raft.consensus import Consensus

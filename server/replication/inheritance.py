@@ -1,7 +1,5 @@
 """What a new secondary takes from its primary besides the data: audit devices, and a comparison of their settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Prometheus metrics for replication. Label values are the IDs that operators gave to secondaries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric

@@ -2,8 +2,6 @@
 cluster's role. A cluster without replication has no overhead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 

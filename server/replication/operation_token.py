@@ -5,8 +5,6 @@ secondary can write, and its use is recorded in a local file. It is not a token 
 only the actions that `OperationTokens.node_operation` declares. None of those may return a secret or add a secondary.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Promotes a secondary cluster to primary, or reports in a dry run what a promotion would warn about."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Coroutine

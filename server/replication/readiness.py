@@ -1,7 +1,5 @@
 """Checks whether a secondary could serve if it were promoted. The check stores nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The node's own record of what the key holders did, for the case that no audit device works."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -5,8 +5,6 @@ write that removes the secondary therefore also rotates the data key and invalid
 keys. If the key cannot be rotated, the operator gets a warning instead.
 """
 
-from __future__ import annotations
-
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.state_writer import reevaluate

@@ -6,8 +6,6 @@ Anyone who holds an unexpired token can become a secondary and receive all data.
 key.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -1,7 +1,5 @@
 """The replication status of a primary or a secondary."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

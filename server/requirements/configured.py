@@ -1,7 +1,5 @@
 """The libraries that a node's configuration and environment need."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from holdfast.cluster.seal.providers import credentials

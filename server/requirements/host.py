@@ -1,7 +1,5 @@
 """Checks needs against this node's installation, plugin directory and HSM."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Asks every member whether it has what the stored objects need."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence

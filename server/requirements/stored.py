@@ -1,7 +1,5 @@
 """Finds what the stored mounts, their objects and the plugin catalog need from a node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What every stage of a rollback works on: the pass as a whole (`Run`), and one mount or namespace (`Area`)."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The backup of Vault that precedes the first write to its storage. It is encrypted with Vault's keys."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tarfile

@@ -1,7 +1,5 @@
 """What the target had when it was imported: the objects that the import carried, and those that it left out."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """`holdfastd rollback`, which `holdfast migrate rollback` runs: only the server can read a snapshot's records."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

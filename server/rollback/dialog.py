@@ -1,7 +1,5 @@
 """Repeats a rollback at a terminal until it is complete, so that the unseal keys are entered only once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The preview for `holdfast migrate preflight`: a rollback from a fresh import, and what later changes would lose."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import closing
 from dataclasses import replace

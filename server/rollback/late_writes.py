@@ -1,7 +1,5 @@
 """Finds the secrets and keys that were written in Vault after the import's snapshot, before their mount is cleared."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any

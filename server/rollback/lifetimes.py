@@ -1,7 +1,5 @@
 """Predicts, without Vault, which tokens and leases a rollback loses, and which only recovery mode saves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

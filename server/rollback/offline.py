@@ -1,7 +1,5 @@
 """Lists the credentials that a rollback loses, from the snapshot alone: starting Vault would already revoke some."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """Vault's stored records, through `sys/raw`, for what no ordinary request can write."""
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A Vault that starts normally revokes what is overdue by its old data before any request can renew it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """The result of a rollback or its preview. It has names of objects and parameters, but never a value."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import asdict, dataclass, field

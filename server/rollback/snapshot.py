@@ -1,7 +1,5 @@
 """A Holdfast snapshot, decrypted in memory. The plug-ins' own handlers read it, as they would for Vault's API."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial

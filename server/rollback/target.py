@@ -1,7 +1,5 @@
 """Verifies that a Vault is the intended target, and records the rollback in it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The HTTP API of the target, which is Vault or OpenBao. Its responses are never logged."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Prometheus collectors for the cluster's keys and the auto-unseal providers. Labels are operator-chosen names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from prometheus_client.core import GaugeMetricFamily, Metric

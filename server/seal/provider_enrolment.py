@@ -3,8 +3,6 @@
 `cluster/seal/DESIGN.md`, "Declared providers", has the rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Collection

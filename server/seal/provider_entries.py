@@ -4,8 +4,6 @@ A provider can be added while the cluster runs, and that must not require a rest
 therefore reloaded when node.yaml changes. Other settings are read only at startup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path

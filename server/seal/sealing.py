@@ -1,7 +1,5 @@
 """Assembles the components around a node's seal: the quorum guard, auto-unseal and root key transfer."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 

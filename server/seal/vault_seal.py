@@ -4,8 +4,6 @@
 Standard input is JSON with `ciphertext` in base64 and `key_id`. Standard output is the plaintext.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

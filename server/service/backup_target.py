@@ -1,7 +1,5 @@
 """Checks that this member could save a scheduled snapshot, before it leads and has to."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

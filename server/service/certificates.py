@@ -1,7 +1,5 @@
 """When the certificates that a node has loaded are valid. Open connections outlive that, so no probe would notice."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The checks of what a member needs for writes, a failover or a backup. They are reported apart from its readiness."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Has an unready node close client connections, because a load balancer moves only new ones."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

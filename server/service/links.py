@@ -1,7 +1,5 @@
 """Checks this member's Raft session and its calls to every other member."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import NamedTuple
 

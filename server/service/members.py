@@ -1,7 +1,5 @@
 """The leader's view of which members serve clients, and of how many can fail before the service stops."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import NamedTuple

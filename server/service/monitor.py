@@ -1,7 +1,5 @@
 """Decides whether this node serves clients, by running the request pipeline's own checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

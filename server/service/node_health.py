@@ -1,7 +1,5 @@
 """Assembles a node's service checks, and reports their result to health checks and to the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Codes and advice are shown without a token, so they are constant: they name no device, record or member.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """How the members' links and certificates limit the failure tolerance."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Set
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """Compares this node's cluster settings with the other members', and finds unaudited secondaries. It only reports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """The cluster's settings on their way from the leader to the node.yaml of a joining node."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

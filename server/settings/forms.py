@@ -1,7 +1,5 @@
 """The forms in which values are compared and copied. Changing a compared form makes two releases seem to differ."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Commands, imports and restores change the same things later, so the cluster's st
 edited. Each node compares the file with that of its previous start instead.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from pathlib import Path

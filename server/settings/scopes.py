@@ -1,7 +1,5 @@
 """Declares whether each setting of node.yaml belongs to one node or to the whole cluster."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping

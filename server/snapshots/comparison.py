@@ -1,7 +1,5 @@
 """Runs the comparison of `core/recovery/restore` on a snapshot file and this node's state."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import datetime

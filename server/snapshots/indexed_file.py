@@ -3,8 +3,6 @@
 The records are sorted, so an index of each block's first key is enough, and nothing has to be unpacked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

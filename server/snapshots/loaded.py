@@ -4,8 +4,6 @@ Between requests, a loaded snapshot is only an index of an encrypted file. Each 
 keyring with the cluster's root key, so data keys that were dropped since do not matter, and sealing leaves no key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Assembles the parts of a node that save, schedule, load and restore snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

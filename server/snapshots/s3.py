@@ -4,8 +4,6 @@ Large files use multipart upload. Each upload is read back and hashed, regardles
 include only the store's error code, because messages about signed requests may contain keys.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import importlib
@@ -14,7 +12,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.common.tls import configure_botocore, describe_failure
 from holdfast.proto.errors import Unavailable
@@ -25,8 +23,6 @@ from holdfast.server.snapshots.targets import BACKUP_SUFFIXES, READ_BYTES, Store
 PART_BYTES = 16 * 1024 * 1024
 ATTEMPTS = 4
 CONNECT_S, READ_S = 10, 60
-
-T = TypeVar("T")
 
 
 class S3Target:
@@ -164,7 +160,7 @@ class S3Target:
     def remove(self, name: str) -> None:
         self._translated("remove", lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
-    def _translated(self, what: str, action: Callable[[], T]) -> T:
+    def _translated[T](self, what: str, action: Callable[[], T]) -> T:
         """Call `action`, and convert its errors to Unavailable without quoting their messages."""
         try:
             return action()

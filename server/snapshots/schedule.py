@@ -5,8 +5,6 @@ Each snapshot is verified by unpacking it into a scratch store, then uploaded an
 deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import hashlib
@@ -17,7 +15,6 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -50,7 +47,6 @@ BACKOFF_S_MIN = 30.0
 """The initial backoff after a failure. It doubles with each failure, up to the interval."""
 
 _log = structlog.stdlib.get_logger(__name__)
-T = TypeVar("T")
 
 
 class SnapshotSchedule:
@@ -142,10 +138,10 @@ class SnapshotSchedule:
         download = functools.partial(self._target.download, name, write)
         await run_for_path(("snapshot download", self.label), download)  # `stored` must not wait for it
 
-    async def _call_target(self, job: Callable[[], T]) -> T:
+    async def _call_target[T](self, job: Callable[[], T]) -> T:
         return await run_for_path(("snapshot target", self.label), job)
 
-    async def _work(self, job: Callable[[], T]) -> T:
+    async def _work[T](self, job: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, job)
 
     # Scheduling

@@ -1,7 +1,5 @@
 """The `snapshots` section of node.yaml, which configures scheduled snapshots."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit

@@ -6,8 +6,6 @@ A restored copy has the cluster id of the original, and adds its copy id (`clust
 deletes only the snapshots with its own cluster id and copy id.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -3,8 +3,6 @@
 Paths, parameters and responses follow Vault's API, with additional Holdfast fields.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """`sys/capacity`: the limits of this node and their heaviest consumers."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """`sys/drill`: shows and ends the drill state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 import structlog

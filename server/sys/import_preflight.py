@@ -3,8 +3,6 @@
 The leader authorizes and audits the request, and passes it to the node. The client decides the order of the attempts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress

@@ -4,13 +4,11 @@ These are node operations that also accept an operation token, because the recor
 Only a reported record can be changed, and no response contains a record's content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
@@ -29,8 +27,6 @@ from holdfast.server.sys import sys_mount
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import Inconsistency
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 _TIMEOUT_S = 10.0
 
@@ -155,7 +151,7 @@ class InconsistencyPaths:
                 " primary reports the record, and repair it there"
             )
 
-    async def _commit(self, change: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def _commit[T](self, change: Callable[[Transaction], Awaitable[T]]) -> T:
         txn = self._transaction()
         result = await change(txn)
         if not isinstance(await self.consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Applied):

@@ -3,8 +3,6 @@
 The response contains key shares and the root token. Never log or quote it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The path is unauthenticated, so failed attempts are rate-limited per address and in total.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Builds the responses of `sys/rekey`, `sys/generate-root` and `sys/key-status`: Vault's fields and Holdfast's."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Requests and responses contain key shares, one-time pads and encoded tokens. Never log or quote them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 

@@ -1,7 +1,5 @@
 """The paths `sys/leader`, `sys/ha-status`, `sys/step-down` and `sys/host-info`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform

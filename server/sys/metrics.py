@@ -1,7 +1,5 @@
 """Per-node paths: `sys/metrics`, `sys/in-flight-req`, `sys/loggers` and `sys/config/state`."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Awaitable, Callable, Sequence

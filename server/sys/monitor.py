@@ -1,7 +1,5 @@
 """`sys/monitor`: the new lines of this node's log. `gateways/vault/monitor.py` streams them to Vault's clients."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import threading

@@ -1,7 +1,5 @@
 """`sys/seal-provider`: adds, removes, lists and tests auto-unseal providers while the cluster runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any

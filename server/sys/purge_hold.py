@@ -1,7 +1,5 @@
 """`sys/purge-hold`: shows and ends the hold on scheduled purges."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """`sys/storage/raft`: cluster membership and autopilot, served by the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol
 

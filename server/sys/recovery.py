@@ -1,7 +1,5 @@
 """`sys/recovery`: the uses of an operation token that do not concern replication."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from uuid import UUID
@@ -27,7 +25,7 @@ from holdfast.storage.transaction import Transaction
 
 _ATTEMPTS = 10
 
-_Write = Callable[[ActionContext, Transaction], Awaitable[Response]]
+type _Write = Callable[[ActionContext, Transaction], Awaitable[Response]]
 
 
 class RecoveryPaths:

@@ -1,7 +1,5 @@
 """`sys/replication`: the status and configuration of replication between clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`sys/storage/raft/safety-copies`: lists and deletes the snapshots that commands saved before they replaced data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

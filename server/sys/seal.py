@@ -3,8 +3,6 @@
 Requests and responses contain key shares and the root token. Never log or quote them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

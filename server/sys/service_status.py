@@ -1,7 +1,5 @@
 """`sys/service-status`: the whole summary of a node's service, including the parts that need a token."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec

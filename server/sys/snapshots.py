@@ -3,8 +3,6 @@
 The snapshot file itself is streamed by `gateways/common/snapshots.py`, outside of any core request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

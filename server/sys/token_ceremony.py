@@ -4,8 +4,6 @@
 Requests and responses contain key shares, one-time pads and encoded tokens. Never log or quote them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 

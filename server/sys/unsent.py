@@ -1,7 +1,5 @@
 """`sys/replication/dr/unsent`: the data that this cluster had and a promoted cluster lacked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import Any

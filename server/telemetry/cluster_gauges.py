@@ -1,7 +1,5 @@
 """Gauges about the whole cluster. Only the leader reports them, so their sum over all nodes is the cluster's value."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import product
 

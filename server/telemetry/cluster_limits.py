@@ -1,7 +1,5 @@
 """Describes the limits of Raft and of the peer network, whose layer is below that of `Limit`."""
 
-from __future__ import annotations
-
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.timing import Limits

@@ -1,7 +1,5 @@
 """Exports the number of requests with a doubtful spelling (`core/strict_requests/`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, Metric

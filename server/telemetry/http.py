@@ -4,8 +4,6 @@ Two fixed routes need no web server, so this uses asyncio streams on the node's 
 the API listener's certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

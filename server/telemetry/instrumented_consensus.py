@@ -1,7 +1,5 @@
 """A wrapper around the consensus module that records metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Renders log records for `sys/monitor`, in the main process and in workers."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 

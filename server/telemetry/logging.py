@@ -5,8 +5,6 @@ names and never show bytes. An exception is logged as its class and stack frames
 message may quote its input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -5,8 +5,6 @@ cause of a stall adds no cost to requests. On an idle node the thread sleeps, an
 node's other periodic work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys

@@ -3,8 +3,6 @@
 Labels are method names, outcomes and similar values. They never contain a path, mount, token or client address.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 

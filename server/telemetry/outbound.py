@@ -1,7 +1,5 @@
 """Exports the outbound calls of a process as metrics. No label names a mount or a server."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

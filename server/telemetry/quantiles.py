@@ -4,8 +4,6 @@ Each process exports its buckets as counters, so a node adds up those of its wor
 quantiles come from the increase of that sum.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import deque

@@ -1,7 +1,5 @@
 """Metrics in Vault's JSON format, whose counters and samples cover one interval."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 A series repeats one of Holdfast's metrics, or comes from a collector of `vault_sources.py`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 

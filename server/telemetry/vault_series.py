@@ -1,7 +1,5 @@
 """Declares the metrics that have Vault's names. Their types, units and labels are those of Vault 1.21."""
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Collects what only Vault's metrics report. `vault_aliases.py` turns these families into the served series."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
 

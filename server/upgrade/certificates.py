@@ -1,7 +1,5 @@
 """Applies this release's rule for renewals to the managed certificates of a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """`holdfastd upgrade-review`, which `holdfast operator upgrade-check` runs with JSON on standard input and output."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

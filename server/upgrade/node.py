@@ -1,7 +1,5 @@
 """Finds what an upgrade changes for one node, from its configuration and its host's files. Opens no device."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime

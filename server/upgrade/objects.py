@@ -1,7 +1,5 @@
 """Loads an older cluster's objects with this release's plugins, and runs their checks. Contacts no server."""
 
-from __future__ import annotations
-
 import functools
 import os
 from collections.abc import Iterable, Mapping, Sequence

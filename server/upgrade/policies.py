@@ -4,8 +4,6 @@ Each policy is evaluated alone, on one sample path for each rule and route. A to
 missing grant, so the result can name too much.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Translates OpenBao's `initialize "NAME"` blocks into the section `initialize` of node.yaml."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.server.vault_config.reader import Block

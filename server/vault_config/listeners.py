@@ -1,7 +1,5 @@
 """Translates the `listener` blocks, `api_addr` and `cluster_addr`."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 

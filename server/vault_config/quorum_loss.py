@@ -3,8 +3,6 @@
 Release 0.7.0 started with any value for them, so an unusable one is ignored with a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads blocks and typed settings from Vault's configuration files, and collects notes about them."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator, Mapping
 from pathlib import Path

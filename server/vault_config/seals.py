@@ -1,7 +1,5 @@
 """Translates the `seal` blocks into auto-unseal providers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Translates the `storage` block: the node's id and data folder, Raft's settings, and how the node finds its peers."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from pathlib import Path

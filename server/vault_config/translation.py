@@ -1,7 +1,5 @@
 """Assembles the node.yaml document from the top-level settings and the translated blocks."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

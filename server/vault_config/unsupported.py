@@ -3,8 +3,6 @@
 A setting is ignored only if that cannot widen access. Each key is a glob for `BLOCK.NAME`, or for a top-level name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from fnmatch import fnmatchcase
 

@@ -3,8 +3,6 @@
 LINK is the inherited descriptor of the link, and PARENT is the id of the node's main process.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import os

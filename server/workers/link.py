@@ -4,8 +4,6 @@ Both sides can call the other. Messages are handled in the order in which they w
 cache correct: the notification of a change precedes every response that was computed after the change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine, Mapping

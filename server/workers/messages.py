@@ -1,7 +1,5 @@
 """What the main process tells a worker about the node."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.server.audit.settings import OwnPaths

@@ -1,7 +1,5 @@
 """Adds the workers' counters and histograms to those of the main process, so that a node has one set of metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
@@ -18,10 +16,10 @@ _SUMMED_GAUGES = (
     "process_virtual_memory_bytes",
 )
 
-_Key = tuple[str, tuple[tuple[str, str], ...]]
+type _Key = tuple[str, tuple[tuple[str, str], ...]]
 """A sample's name and labels."""
 
-_Totals = dict[str, dict[_Key, float]]
+type _Totals = dict[str, dict[_Key, float]]
 """Sample values by the name of their family."""
 
 

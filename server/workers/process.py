@@ -1,7 +1,5 @@
 """One worker process, as the main process sees it: started by exec, watched, and killed if it does not respond."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

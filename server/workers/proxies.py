@@ -1,7 +1,5 @@
 """A worker's side of the link: stand-ins for the consensus module, the rate limits and the rest of the main process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence

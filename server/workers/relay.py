@@ -4,8 +4,6 @@ The worker only terminates the connection. It reads the request body when the ma
 acknowledges each part of a streamed response, so neither process buffers for a slow client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The plug-ins that a worker process loads: those on the allowlist of `core/pipeline/allowlist.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """The main process's side of the link: what one worker may ask for, and what it is told."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

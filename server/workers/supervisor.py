@@ -1,7 +1,5 @@
 """Runs a node's workers while it is unsealed, replaces those that fail, and decides who accepts connections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import mmap

@@ -1,7 +1,5 @@
 """The composition root of a worker process: its gateways and listeners, and the orders of the main process."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import mmap

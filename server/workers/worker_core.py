@@ -1,7 +1,5 @@
 """The request path of a worker process: the same `Core` as in the main process, over proxies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

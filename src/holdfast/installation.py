@@ -3,8 +3,6 @@
 A missing extra then causes a one-line error that says what to install, instead of an ImportError.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import os

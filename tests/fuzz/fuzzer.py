@@ -4,8 +4,6 @@ Calls per byte are counted exactly; they catch a parser that is linear with a la
 between a small and a large input; that catches quadratic work inside one call, such as a backtracking expression.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import statistics

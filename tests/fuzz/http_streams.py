@@ -1,7 +1,5 @@
 """Generates the bytes of HTTP connections: mostly valid, with unusual framing and headers, and sometimes damaged."""
 
-from __future__ import annotations
-
 from random import Random
 
 import hpack

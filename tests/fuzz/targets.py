@@ -1,7 +1,5 @@
 """The fuzz targets: each parser and encoder of our own that reads what a client, an operator or a peer sends."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

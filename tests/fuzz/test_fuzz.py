@@ -1,7 +1,5 @@
 """No input crashes a parser, and the cost of each is linear in the input. `make fuzz` runs many more cases."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

@@ -4,8 +4,6 @@ Either may reject a request that the other accepts: a rejection ends the connect
 desynchronize the server from a proxy. Each stream is delivered whole and in random parts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable, Iterable, Iterator

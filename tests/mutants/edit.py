@@ -1,7 +1,5 @@
 """A change to a named function, located by its structure. README.md has the rules."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 from dataclasses import dataclass

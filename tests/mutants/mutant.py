@@ -1,7 +1,5 @@
 """Defines a mutant, and helpers that build the IDs of its tests."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from mutants.edit import Edit

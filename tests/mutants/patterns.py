@@ -1,7 +1,5 @@
 """Matches a fragment of Python against a syntax tree, and builds its replacement."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

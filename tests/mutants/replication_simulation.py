@@ -1,7 +1,5 @@
 """The mutants that the replication simulation must find from random seeds, and a way to load them without a copy."""
 
-from __future__ import annotations
-
 from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import CodeType

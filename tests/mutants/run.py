@@ -5,8 +5,6 @@
 Exit code 1 when a mutant survives, when none of the tests named for it noticed it, or when its tests gave no verdict.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import contextlib

@@ -2,6 +2,7 @@
 
 import importlib
 import inspect
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
 from typing import Any, Self
 
@@ -76,6 +77,6 @@ def _collected() -> Iterator[tuple[Metric, tuple[str, ...]]]:
         for _, cls in inspect.getmembers(module, inspect.isclass):
             if cls.__module__ == module.__name__ and not issubclass(cls, CallMeter):
                 for method in filter(inspect.isgeneratorfunction, vars(cls).values()):
-                    if method.__annotations__.get("return") == "Iterator[Metric]":
+                    if get_annotations(method, format=Format.STRING).get("return") == "Iterator[Metric]":
                         arguments = [Placeholder(1)] * method.__code__.co_argcount
                         yield from ((family, family._labelnames) for family in method(*arguments))

@@ -3,8 +3,6 @@
 Prints progress and a summary of events. The first invariant violation stops the run with its trace and exit code 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

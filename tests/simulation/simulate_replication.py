@@ -8,8 +8,6 @@
 The exit code is 1 if a seed violates an invariant, or if no seed finds a mutant.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import importlib

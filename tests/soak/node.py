@@ -4,8 +4,6 @@ On SIGUSR1, the node writes its resource usage to the file that `SOAK_USAGE_FILE
 because other processes may not inspect it, and only it can decrypt the names of its records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

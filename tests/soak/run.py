@@ -1,7 +1,5 @@
 """Runs the soak on three nodes, prints its progress and its verdict, and exits with 1 if anything keeps growing."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import http.client

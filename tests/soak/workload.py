@@ -1,7 +1,5 @@
 """The soak's load. Everything that it creates is overwritten, deleted or expires, so the live data stays constant."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """consul-template's helper functions."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Writes and reads JSON, YAML and TOML with the same results as the Go libraries in Vault Agent."""
 
-from __future__ import annotations
-
 import base64
 import json
 import math

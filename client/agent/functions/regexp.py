@@ -1,7 +1,5 @@
 """Go's regular expressions, translated into Python's syntax so that the client needs no RE2 library."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import sys

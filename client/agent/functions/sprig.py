@@ -1,7 +1,5 @@
 """Sprig's functions for strings, lists, dictionaries, integers and encodings. Templates call them as `sprig_NAME`."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import math

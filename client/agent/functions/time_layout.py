@@ -1,7 +1,5 @@
 """Formats a time by one of Go's layouts, which are written as examples: "2006-01-02 15:04:05"."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

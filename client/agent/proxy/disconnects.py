@@ -3,8 +3,6 @@
 The stream would otherwise keep a thread of the agent, and one of the node's limited streams, for hours.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import threading

@@ -5,8 +5,6 @@ created through the proxy. Secrets without a lease and wrapped responses are nev
 with the token that owns it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """The HTTP requests and responses that pass through the proxy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Self

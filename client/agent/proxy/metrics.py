@@ -1,7 +1,5 @@
 """The agent's counters for `/agent/v1/metrics`, under Vault Agent's names."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections import Counter

@@ -4,8 +4,6 @@ Writes are idempotent, as in the client: all attempts carry the same request ID.
 `dialer.py`, because a proxy passes headers on unchanged and streams responses of unlimited size and duration.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

@@ -1,7 +1,5 @@
 """The proxy's request handling: adds the auto-auth token, caches leases, and forwards to the cluster."""
 
-from __future__ import annotations
-
 import json
 import logging
 import threading

@@ -3,8 +3,6 @@
 The standard library's server suffices for the few clients on one machine, and needs no extra package.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

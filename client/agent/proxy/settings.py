@@ -1,7 +1,5 @@
 """The proxy's settings: the `listener`, `api_proxy` and `cache` blocks. Does no I/O."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """`holdfast azure-vault`: manages the mounts, roles and network rules of an Azure vault together."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Sequence

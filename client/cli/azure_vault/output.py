@@ -1,7 +1,5 @@
 """Formats a vault and its planned changes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.client.cli.azure_vault.plan import Change

@@ -1,7 +1,5 @@
 """Compares a vault's state with the requested settings, and returns the requests that remove the difference. Pure."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Formats the responses of `sys/access-analysis` as text."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

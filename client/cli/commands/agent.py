@@ -1,7 +1,5 @@
 """`holdfast agent` and `holdfast proxy`: keep a token and files with secrets up to date, and run a program."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

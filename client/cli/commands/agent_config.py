@@ -1,7 +1,5 @@
 """`holdfast agent generate-config`: writes a configuration that runs a program with secrets in its environment."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

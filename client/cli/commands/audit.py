@@ -1,7 +1,5 @@
 """`holdfast audit`: manages audit devices, and searches and verifies audit logs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -5,8 +5,6 @@ They may have a syslog prefix, be interleaved with other nodes' lines, be duplic
 Each worker process writes a named chain, whose start and end are events in the node's chain.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,10 +1,8 @@
 """`holdfast audit search`, and what the commands that read the audit log share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -14,8 +12,6 @@ from holdfast.client.cli.input.times import FORMS, parse_time
 from holdfast.client.cli.output.formats import plain, table, timestamp
 from holdfast.client.cli.output.names import added_name
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 _SEARCH_S_MAX = 25.0
 """The longest time for which the cluster searches."""
 
@@ -24,7 +20,7 @@ _BAR_WIDTH = 40
 _OUTCOMES = ("success", "denied", "error", "unknown")
 
 
-def period_options(default: str) -> Callable[[F], F]:
+def period_options[F: Callable[..., Any]](default: str) -> Callable[[F], F]:
     """Add the options -start and -end to a command. default: the length of the period if -start is omitted."""
     start = click.option(
         "--start", metavar="TIME", callback=_to_api_time, help=f"Start of the period: {FORMS}.  [default: {default}]"

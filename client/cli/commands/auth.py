@@ -1,7 +1,5 @@
 """`holdfast auth`: manages auth methods."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

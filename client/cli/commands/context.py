@@ -1,7 +1,5 @@
 """`holdfast context`: named clusters, each with its own stored token. No command here contacts a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

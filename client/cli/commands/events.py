@@ -1,7 +1,5 @@
 """`holdfast events`: prints the changes to KV secrets."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

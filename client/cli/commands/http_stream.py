@@ -1,7 +1,5 @@
 """Receives the streams that only a node's HTTP API has: events, and the lines of its log."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

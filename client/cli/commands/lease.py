@@ -1,7 +1,5 @@
 """`holdfast lease`: looks up, renews and revokes leases."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client import config

@@ -1,7 +1,5 @@
 """`holdfast read|write|patch|list|delete`: generic operations on API paths."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any

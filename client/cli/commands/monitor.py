@@ -1,7 +1,5 @@
 """`holdfast monitor`: prints a node's log."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

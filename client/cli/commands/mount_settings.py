@@ -1,7 +1,5 @@
 """Mount flags and requests that `holdfast secrets` and `holdfast auth` share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

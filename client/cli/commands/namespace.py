@@ -1,7 +1,5 @@
 """`holdfast namespace`: manages namespaces, which have their own mounts, policies and tokens."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, InputReader, pass_app

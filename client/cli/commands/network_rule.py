@@ -1,7 +1,5 @@
 """`holdfast network-rule`: restricts the paths of a namespace to client networks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast notification`: sends change events, and what needs attention, to HTTPS endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import IO, Any

@@ -1,7 +1,5 @@
 """`holdfast path-help`: prints the help that an engine declares for a path."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

@@ -1,7 +1,5 @@
 """`holdfast person`: removes a person, and follows that removal."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Formats the responses of `sys/person-removal` as text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast plugin`: lists plug-ins, and manages the catalog of binary ones."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

@@ -1,7 +1,5 @@
 """`holdfast policy`: manages ACL policies, explains denials and analyzes access."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

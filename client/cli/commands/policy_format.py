@@ -6,8 +6,6 @@ either at the end of its line or above the element that follows it. Strings, num
 neither is the policy's meaning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """`holdfast print`: prints the CLI's effective settings."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

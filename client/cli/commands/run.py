@@ -1,7 +1,5 @@
 """`holdfast run`: passes secrets to a program in its environment, keeping them out of files and the shell history."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

@@ -1,7 +1,5 @@
 """`holdfast scan`: finds hard-coded secrets in files and suggests where to move them."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """`holdfast secrets`: manages secrets engines."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast server`: starts a node, like `vault server`, by delegating to `holdfastd`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

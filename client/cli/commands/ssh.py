@@ -1,7 +1,5 @@
 """`holdfast ssh`: signs the user's public key, and runs ssh with the certificate."""
 
-from __future__ import annotations
-
 import getpass
 import signal
 import tempfile

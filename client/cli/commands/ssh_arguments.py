@@ -1,7 +1,5 @@
 """Reads an OpenSSH command line. Does no I/O."""
 
-from __future__ import annotations
-
 import getopt
 import re
 from collections.abc import Iterable, Iterator, Sequence

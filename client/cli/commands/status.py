@@ -1,7 +1,5 @@
 """`holdfast status`: a node's seal status, its role, and whether it serves clients."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """`holdfast token`: creates, looks up, renews and revokes tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast transit`: imports keys into a transit engine (BYOK). Keys are wrapped locally before they are sent."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import secrets

@@ -1,7 +1,5 @@
 """`holdfast unwrap`: retrieves a wrapped response."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

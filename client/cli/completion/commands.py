@@ -4,8 +4,6 @@ The shell script passes the line up to the cursor in the environment, where othe
 `files`, to have the shell complete a file name, or `names` followed by one candidate per line.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import threading

@@ -5,8 +5,6 @@ nothing is printed at the prompt. A use-limited token is detected with a request
 used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any

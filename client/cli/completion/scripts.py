@@ -1,7 +1,5 @@
 """The completion script for each shell. The scripts only relay words; the logic is in `commands.py`."""
 
-from __future__ import annotations
-
 PROGRAM = "holdfast"
 VARIABLE = "_HOLDFAST_COMPLETE"
 """The environment variable that the scripts set to the name of their shell."""

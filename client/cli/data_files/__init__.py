@@ -3,8 +3,6 @@
 The web UI has the same rules in ui/src/screens/secrets/files/, and a test compares the two on generated files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable, Mapping

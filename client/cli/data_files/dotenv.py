@@ -1,7 +1,5 @@
 """Writes dotenv files that are safe to source."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads a dotenv file as python-dotenv and Docker Compose do where they agree. The environment is never read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

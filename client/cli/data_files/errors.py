@@ -1,7 +1,5 @@
 """Errors that name a line of a data file."""
 
-from __future__ import annotations
-
 from holdfast.client.local_errors import LocalError
 
 DUPLICATE_KEY = "duplicate key. Remove or rename one of the two"

@@ -4,8 +4,6 @@ The document is a JSON or YAML mapping from each secret's path, relative to the 
 its top-level entries, and each piece goes to the parser of a single secret's file, so both have the same rules.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import re
@@ -113,7 +111,7 @@ def _find_data_problem(data: object) -> str:
     return ""
 
 
-_Parser = Callable[[str, str], dict[str, Any]]
+type _Parser = Callable[[str, str], dict[str, Any]]
 
 
 def _parse(piece: _Piece, parse: _Parser, source: str) -> dict[str, Any]:

@@ -1,7 +1,5 @@
 """Reads a JSON object exactly."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads a YAML mapping without YAML's implicit types, so that `no` and `007` stay as they were written."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

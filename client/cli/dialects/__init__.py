@@ -4,8 +4,6 @@ Each module has a protocol, and the only function that chooses between its imple
 Only the chosen one is imported.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

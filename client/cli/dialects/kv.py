@@ -1,7 +1,5 @@
 """The `kv` commands that Vault has too."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 

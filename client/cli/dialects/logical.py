@@ -1,7 +1,5 @@
 """`read`, `write`, `patch`, `list`, `delete` and `path-help`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference

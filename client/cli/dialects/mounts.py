@@ -1,7 +1,5 @@
 """The `secrets` and `auth` commands."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference

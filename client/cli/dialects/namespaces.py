@@ -1,7 +1,5 @@
 """The `namespace` commands."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from holdfast.client.cli.differences import Difference

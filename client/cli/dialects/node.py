@@ -1,7 +1,5 @@
 """The `operator` commands that initialize, seal and unseal a node, or end its leadership."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from holdfast.client.cli.differences import Difference

@@ -1,7 +1,5 @@
 """The `plugin` commands."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference

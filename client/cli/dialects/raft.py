@@ -1,7 +1,5 @@
 """The `operator raft` commands that Vault has too."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference

@@ -1,7 +1,5 @@
 """What to use instead of a command that does not exist."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 

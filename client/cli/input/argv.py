@@ -4,8 +4,6 @@
 everything after `--` are left unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

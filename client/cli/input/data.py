@@ -1,7 +1,5 @@
 """Parsing of data arguments: `key=value`, `key=@file`, `key=-`, `@whole.json` and `-`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ An empty value usually counts as not given, and that is often the widest choice:
 every empty value is doubtful, unless its flag is listed here. This module is imported only if there is such a value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

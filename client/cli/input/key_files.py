@@ -1,7 +1,5 @@
 """Reads the public keys that flags name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from holdfast.client.local_errors import LocalError

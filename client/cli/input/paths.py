@@ -1,7 +1,5 @@
 """Checks a path for the spellings that an empty variable leaves behind, before anything normalizes them away."""
 
-from __future__ import annotations
-
 import enum
 import re
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 The last line ends in `=` if it has padding, so it is a valid data argument whose key is part of a secret.
 """
 
-from __future__ import annotations
-
 import base64
 import itertools
 import re

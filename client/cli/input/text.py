@@ -1,7 +1,5 @@
 """Decoding of user-supplied text, with clear errors for UTF-16, UTF-32 and legacy code pages."""
 
-from __future__ import annotations
-
 import codecs
 import sys
 

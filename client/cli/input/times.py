@@ -1,7 +1,5 @@
 """Parses a point in time from the command line."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from holdfast.client.local_errors import LocalError

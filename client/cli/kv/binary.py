@@ -1,7 +1,5 @@
 """`kv put -binary` and `kv get -binary`. A binary file is a secret whose only key is `value_base64`, as for AWS."""
 
-from __future__ import annotations
-
 import base64
 import os
 import sys

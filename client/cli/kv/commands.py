@@ -1,7 +1,5 @@
 """`holdfast kv`: commands for the key/value secrets engine."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """`holdfast kv metadata`: a secret's metadata and retention settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

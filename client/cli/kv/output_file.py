@@ -1,7 +1,5 @@
 """Private files for the secrets that `holdfast kv` exports."""
 
-from __future__ import annotations
-
 import os
 from contextlib import AbstractContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the paged `sys/kv` requests of `holdfast kv copy`, `move` and `restore`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 

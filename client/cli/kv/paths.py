@@ -1,7 +1,5 @@
 """Resolves a secret's location from `secret/myapp/db` or `-mount=secret myapp/db`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any

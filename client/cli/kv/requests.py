@@ -1,7 +1,5 @@
 """The requests of the KV engine in Vault's HTTP API. Each is built only here, whether it is sent or printed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

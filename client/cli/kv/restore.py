@@ -1,7 +1,5 @@
 """`holdfast kv restore`: previews a point-in-time restore, and then applies what the preview showed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`holdfast kv copy` and `holdfast kv move`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

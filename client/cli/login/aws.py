@@ -1,7 +1,5 @@
 """`holdfast login -method=aws`: signs an STS GetCallerIdentity request, which the node sends to AWS."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

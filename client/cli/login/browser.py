@@ -1,7 +1,5 @@
 """`holdfast login -method=oidc`: the browser login with a local callback listener, and the device flow."""
 
-from __future__ import annotations
-
 import secrets
 import time
 import webbrowser

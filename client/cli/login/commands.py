@@ -1,7 +1,5 @@
 """`holdfast login`: obtains or validates a token, and stores it for later commands."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

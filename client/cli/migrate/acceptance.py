@@ -1,7 +1,5 @@
 """The flag `-accepted`, and its effect on the results of an import and a verification."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any

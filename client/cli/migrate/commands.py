@@ -1,7 +1,5 @@
 """`holdfast migrate`: copies secrets and access rules from another secret store through its API."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, fields

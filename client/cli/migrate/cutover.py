@@ -1,7 +1,5 @@
 """`holdfast migrate verify` and `holdfast migrate activate`: the steps that follow the import of a snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The final report of a migration."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """`holdfast migrate preflight`: checks a new cluster and the cutover's arguments while Vault still serves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The report of `holdfast migrate rehearse` as one HTML page, without scripts or external resources."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Iterable, Sequence
 

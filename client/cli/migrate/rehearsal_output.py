@@ -1,7 +1,5 @@
 """The report of `holdfast migrate rehearse` as text and JSON, and its files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`holdfast migrate rehearse`: tries a migration on a throwaway node, and ends with a verdict."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import ExitStack

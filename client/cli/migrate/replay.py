@@ -1,7 +1,5 @@
 """`holdfast migrate replay`: decides the requests of Vault's audit log against an imported cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

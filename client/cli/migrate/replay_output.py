@@ -1,7 +1,5 @@
 """The report of a replay as text, and its exit code."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """`holdfast migrate revoke-leases`: removes the dynamic credentials that a rollback leaves behind."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING

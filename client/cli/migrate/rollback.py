@@ -1,7 +1,5 @@
 """`holdfast migrate deactivate` and `holdfast migrate rollback`: the way back to Vault."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast migrate vault-snapshot`: imports a snapshot of Vault or OpenBao."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Opens a snapshot of Vault and connects to its cluster, for the commands that take a snapshot."""
 
-from __future__ import annotations
-
 import importlib.util
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

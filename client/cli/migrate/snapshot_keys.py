@@ -1,7 +1,5 @@
 """Obtains the keys of a Vault snapshot: unseal keys from prompts, standard input or files, or an auto-unseal key."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

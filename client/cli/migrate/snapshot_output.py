@@ -1,7 +1,5 @@
 """The report and the exit code of `holdfast migrate vault-snapshot`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Creates the source clients of `holdfast migrate` from the environment variables that each source's own tools use."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Iterator

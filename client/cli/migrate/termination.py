@@ -1,7 +1,5 @@
 """Lets a command remove its throwaway node when a signal ends it."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Compares a cluster with Vault and formats the result, for the commands that verify an import."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any

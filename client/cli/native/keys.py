@@ -1,7 +1,5 @@
 """How `holdfast` replaces keys and generates a root token."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any

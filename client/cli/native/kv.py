@@ -1,7 +1,5 @@
 """The `kv` commands of `holdfast`. Versioned mounts get the calls of KvService, and version 1 mounts API paths."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager

@@ -1,7 +1,5 @@
 """How `holdfast kv` prints secrets and their metadata."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App

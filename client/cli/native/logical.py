@@ -1,7 +1,5 @@
 """The commands of `holdfast` for any API path."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """The `secrets` and `auth` commands of `holdfast`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

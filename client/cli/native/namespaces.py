@@ -1,7 +1,5 @@
 """The output of the `namespace` commands of `holdfast`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

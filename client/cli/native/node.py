@@ -1,7 +1,5 @@
 """How `holdfast` initializes, seals and unseals a node, and ends its leadership."""
 
-from __future__ import annotations
-
 import base64
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """The `plugin` commands of `holdfast`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

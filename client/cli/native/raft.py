@@ -1,7 +1,5 @@
 """The `operator raft` commands of `holdfast` that Vault has too."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from dataclasses import asdict

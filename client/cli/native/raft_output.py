@@ -1,7 +1,5 @@
 """How `holdfast` prints the members and autopilot."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from holdfast.client.cli.output.formats import pairs, table

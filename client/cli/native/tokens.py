@@ -1,7 +1,5 @@
 """The `token` and `lease` commands of `holdfast`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

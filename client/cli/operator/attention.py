@@ -1,7 +1,5 @@
 """`holdfast operator attention`: overdue revocations and rotations, and objects near their expiry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast operator capacity`: the cluster's destinations, and a node's heaviest consumers and limits."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast operator`: cluster initialization, sealing and leadership."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 

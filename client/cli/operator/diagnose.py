@@ -1,7 +1,5 @@
 """`holdfast operator diagnose`: checks the cluster's stored configuration, or a host through `holdfastd diagnose`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 

@@ -4,8 +4,6 @@ The harness receives only numbers. Neither its arguments nor its environment con
 the configured cluster.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

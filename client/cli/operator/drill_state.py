@@ -1,7 +1,5 @@
 """`holdfast operator drill-state`: shows and ends the drill state of a restored or promoted cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

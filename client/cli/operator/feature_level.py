@@ -1,7 +1,5 @@
 """`holdfast operator feature-level`: which stored formats the cluster may write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any

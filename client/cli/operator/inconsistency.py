@@ -1,7 +1,5 @@
 """`holdfast operator inconsistency`: lists, deletes and restores stored records that cannot be used."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

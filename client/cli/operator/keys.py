@@ -1,7 +1,5 @@
 """`holdfast operator rekey` and `generate-root`, with Vault's flags."""
 
-from __future__ import annotations
-
 import binascii
 import secrets
 import string

@@ -1,7 +1,5 @@
 """`operator generate-root -dr-token`: generates a DR operation token from a secondary's unseal keys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

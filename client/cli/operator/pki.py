@@ -1,7 +1,5 @@
 """`holdfast operator pki`: the cluster CA, which signs the certificates of nodes that join with a token."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

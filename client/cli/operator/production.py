@@ -4,8 +4,6 @@ An item fails if the cluster is unprotected against a common loss, or if it coul
 arrangement can be valid. `server/diagnose/production.py` checks the items in a node's own configuration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple

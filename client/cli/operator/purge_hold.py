@@ -1,7 +1,5 @@
 """`holdfast operator purge-hold`: shows and ends the hold on scheduled purges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

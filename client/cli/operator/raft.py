@@ -1,7 +1,5 @@
 """`holdfast operator raft`: cluster membership."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """`holdfast operator raft autopilot`: member health and automatic membership changes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast operator raft join -join-token=...`: sets up this machine as a node by delegating to `holdfastd join`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 

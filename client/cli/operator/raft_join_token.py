@@ -1,7 +1,5 @@
 """`holdfast operator raft join-token`: single-use tokens that add nodes, and the nodes that joined with them."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

@@ -1,7 +1,5 @@
 """`holdfast operator raft recover`: recovery from permanent quorum loss, delegated to `holdfastd recover`."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

@@ -1,7 +1,5 @@
 """`holdfast operator replication`: manages DR and performance replication between clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast operator raft snapshot repair`: brings external systems and a restored cluster into agreement."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Reads and formats what a restore has left to be repaired or repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """`holdfast operator rotate`, `key-status` and `rotate-config`: the data encryption key."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast operator raft snapshot safety-copy`: lists and deletes the copies that commands keep of replaced data."""
 
-from __future__ import annotations
-
 import click
 
 from holdfast.client.cli.app import App, pass_app

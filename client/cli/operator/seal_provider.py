@@ -1,7 +1,5 @@
 """`holdfast operator seal-provider`: manages auto-unseal providers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast operator raft snapshot`: saves, inspects and restores snapshots."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`holdfast operator strict-requests`: whether the cluster rejects the spellings that an empty variable produces."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast operator unseal-keys`: prints the encrypted unseal keys of a cluster that initialized itself."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`holdfast operator replication unsent`: the changes that this cluster had and a promoted cluster lacked."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """`holdfast operator upgrade-check`: what an upgrade to this release would change for a running cluster."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

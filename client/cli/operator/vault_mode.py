@@ -1,7 +1,5 @@
 """`holdfast operator vault-mode`: whether the cluster follows Vault where its own defaults differ."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

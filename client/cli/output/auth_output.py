@@ -1,7 +1,5 @@
 """Output of a newly issued or renewed token."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Error output: the message, a suggested next step, and the exit code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Protocol

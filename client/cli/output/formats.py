@@ -1,7 +1,5 @@
 """Output formatting: tables, JSON and YAML. Does no I/O."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime

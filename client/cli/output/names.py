@@ -1,7 +1,5 @@
 """Shows a caller's readable name beside its stable identifier."""
 
-from __future__ import annotations
-
 
 def added_name(identifier: str, name: str | None) -> str:
     """Return the readable name, or "" if the identifier already says it, as "userpass-ann" does."""

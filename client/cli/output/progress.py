@@ -1,7 +1,5 @@
 """The progress line of a long command."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

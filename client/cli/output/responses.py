@@ -1,7 +1,5 @@
 """Formats responses as the Vault CLI does, including leases and wrapping information."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Formats the metadata of a snapshot."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from holdfast.client.cli.output.formats import pairs

@@ -1,7 +1,5 @@
 """YAML output that YAML 1.1 and 1.2 parsers read identically."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

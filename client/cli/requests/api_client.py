@@ -1,7 +1,5 @@
 """What the gRPC client and the client of Vault's HTTP API have in common. Only annotations import this module."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Protocol, Self
 

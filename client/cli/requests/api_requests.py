@@ -1,7 +1,5 @@
 """A request of Vault's HTTP API: sending it, and printing it as a curl command or a policy."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Mapping

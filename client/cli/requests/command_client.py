@@ -1,11 +1,9 @@
 """The CLI's clients: they name denied requests, print requests instead of sending them, and wrap responses."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import click
 
@@ -20,8 +18,6 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied
-
-T = TypeVar("T")
 
 
 class Output(enum.Enum):
@@ -83,7 +79,7 @@ class CommandClient(QuietClient):
         with super()._intercept(call):
             yield
 
-    def _execute(self, call: Call[T]) -> T:
+    def _execute[T](self, call: Call[T]) -> T:
         if self._output is None and self._config.wrap_ttl_s and "KvService" in call.method:
             # Only LogicalService responses can be wrapped. An empty response has nothing to wrap.
             self._execute(call_of(request_of(call)))

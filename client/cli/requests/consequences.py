@@ -3,8 +3,6 @@
 A command that is not listed counts as changing something.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ They would take a fifth of the time of `holdfast kv get`. Each is still imported
 of the libraries is at worst slower. The Python client does not do this, because its process belongs to the application.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from types import ModuleType

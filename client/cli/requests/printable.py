@@ -3,8 +3,6 @@
 A command that neither sends a request nor changes anything, such as `version`, is not listed: it ignores both flags.
 """
 
-from __future__ import annotations
-
 import click
 
 _LOCAL = (

@@ -2,8 +2,6 @@
 response wrapping. Does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A server's address, as Vault's command reads it. Does no I/O."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The table of Vault's `audit list`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ The node therefore gives it the meaning and the rights of a request from Vault's
 every release and behind every proxy. It imports neither gRPC nor protobuf.
 """
 
-from __future__ import annotations
-
 import http.client
 import re
 import socket

@@ -1,7 +1,5 @@
 """Creates the client of Vault's API from the flags and the variables."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The requests and the output of Vault's `operator rekey`, `generate-root`, `rotate` and `key-status`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, Any

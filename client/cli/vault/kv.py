@@ -1,7 +1,5 @@
 """The requests and the output of Vault's `kv` commands."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

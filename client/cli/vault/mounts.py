@@ -1,7 +1,5 @@
 """Vault's `secrets` and `auth` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The output of Vault's `namespace` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The requests and the output of Vault's `status`, `operator init`, `unseal`, `seal` and `step-down`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

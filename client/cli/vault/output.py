@@ -1,7 +1,5 @@
 """Prints responses as Vault's command does."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

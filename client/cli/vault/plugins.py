@@ -1,7 +1,5 @@
 """Vault's `plugin` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

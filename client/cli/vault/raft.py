@@ -1,7 +1,5 @@
 """The requests and the output of Vault's `operator raft` and `operator members`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Builds the configuration of `holdfast-vault` from the flags and the variables."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """The token that Vault's command stores: in `~/.vault-token`, or through a token helper."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

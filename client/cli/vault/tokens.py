@@ -1,7 +1,5 @@
 """Vault's `token` and `lease` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

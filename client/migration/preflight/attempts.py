@@ -1,7 +1,5 @@
 """Has each node try each target, in an order that cannot lock an account out."""
 
-from __future__ import annotations
-
 import secrets
 import threading
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Finds the external systems, audit devices and plugins that a snapshot depends on."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs the cutover's import and verification on a throwaway node that is set up like the new cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

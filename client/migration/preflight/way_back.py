@@ -1,7 +1,5 @@
 """Has `holdfastd` plan a rollback from the throwaway node. `server/rollback/forecast.py` is the other side."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Mapping, Sequence

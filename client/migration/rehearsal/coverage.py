@@ -1,7 +1,5 @@
 """How much of each application's traffic the rehearsal has executed, only authorized, or not covered."""
 
-from __future__ import annotations
-
 import enum
 from collections import defaultdict
 from dataclasses import dataclass, field

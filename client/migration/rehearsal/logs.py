@@ -1,7 +1,5 @@
 """Replays Vault's audit logs, and converts the result into findings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Starts the throwaway node as a process, and removes it. `server/rehearsal.py` is the other side."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Registers, on the throwaway node, the plugins that replace types which are built into Vault."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Evaluates the next renewal of every renewable token. Vault's result is predicted from the snapshot."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A finding's `kind` is the name of its check, and its `case` is the ID that accepts it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace

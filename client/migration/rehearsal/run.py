@@ -1,7 +1,5 @@
 """Runs the checks of a rehearsal in order, and converts their results into findings."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Checks what surrounds Vault's data: its configuration file, its seal, its plug-ins and its audit devices."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Vault's rendering is computed here, from the snapshot. The node gets one probe p
 that rule, below `cubbyhole/`. No other rule and no route's requirements can then decide the rendered path.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

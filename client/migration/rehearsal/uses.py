@@ -1,7 +1,5 @@
 """How a logged request used its role or key: the action and the names of its parameters, but no secret value."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import NamedTuple

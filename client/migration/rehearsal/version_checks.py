@@ -1,7 +1,5 @@
 """Checks the source's version: whether it is tested, whether there is a way back, and the logins that it allows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Tracks the logged changes of policies, mounts and roles, which can explain why a request has another result now."""
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Iterable

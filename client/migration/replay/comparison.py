@@ -1,7 +1,5 @@
 """Compares Vault's verdicts with the cluster's decisions, and groups the differences by application and cause."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Obtains the cluster's decision for each logged request, asking once for each distinct one."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence

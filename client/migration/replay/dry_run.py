@@ -1,7 +1,5 @@
 """Asks an imported cluster how it would decide requests. Nothing is changed, and no use of a token is consumed."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence

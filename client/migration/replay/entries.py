@@ -1,7 +1,5 @@
 """Reduces an audit entry of Vault or OpenBao to what decides its request, and to Vault's verdict."""
 
-from __future__ import annotations
-
 import enum
 import json
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Opens log files as text. Compression and encoding are recognized by content, because rotation tools rename files."""
 
-from __future__ import annotations
-
 import bz2
 import codecs
 import gzip

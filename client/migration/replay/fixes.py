@@ -1,7 +1,5 @@
 """The fix for each cause of a finding."""
 
-from __future__ import annotations
-
 from holdfast.client.migration.replay.dry_run import Decision
 from holdfast.client.migration.replay.report import ALLOWED, DENIED, UNKNOWN, UNSUPPORTED
 

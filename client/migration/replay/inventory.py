@@ -1,7 +1,5 @@
 """What a replay needs to know about the cluster beforehand: its mounts and roles, and the hashes that it can match."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Finds the JSON objects of audit entries in the lines of a log, whatever syslog or a container runtime has added."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

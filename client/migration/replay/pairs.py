@@ -1,7 +1,5 @@
 """Reads log files, and reduces the two entries of each request to one."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The result of a replay. Its strings can come from the log, so they must be escaped for display."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, field
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the role, user or named key that a request uses, for each type of mount."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Runs a replay: log files, entries, one entry for each request, the cluster's decisions, and the comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path

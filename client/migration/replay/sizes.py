@@ -3,8 +3,6 @@
 A hash hides the length of its string, so a size is exact only if Vault audits the header Content-Length.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

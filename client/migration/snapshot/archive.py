@@ -4,8 +4,6 @@ The file is read as a stream. Record values are spooled, still encrypted, to a t
 Record names include the paths of secrets, so they stay in memory.
 """
 
-from __future__ import annotations
-
 import gzip
 import tempfile
 from array import array

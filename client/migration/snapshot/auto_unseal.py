@@ -1,7 +1,5 @@
 """The seal of a source with auto-unseal. `holdfastd` contacts the key service, because it has the seal providers."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

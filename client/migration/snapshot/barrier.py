@@ -1,7 +1,5 @@
 """Vault's barrier: the keyring, and the envelope in which it encrypts each record."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

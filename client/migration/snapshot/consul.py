@@ -3,8 +3,6 @@
 These files also have Consul's tokens and other applications' keys, in plaintext. Only Vault's keys are retained.
 """
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The errors of a snapshot import. No message contains a record's value or a key."""
 
-from __future__ import annotations
-
 from holdfast.client.local_errors import LocalError
 
 

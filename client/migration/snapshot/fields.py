@@ -1,7 +1,5 @@
 """Converts the fields of a stored JSON object to API parameters, and detects the fields that nothing converted."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The phases of an import: verify the snapshot, translate it without sending anything, then send it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The source's namespaces and mount tables, and where each keeps its records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal

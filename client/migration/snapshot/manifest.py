@@ -3,8 +3,6 @@
 An object is named by its path in Vault's API. A mount's path ends in "/".
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Reads protobuf messages by field number, so that none of Vault's schema files are needed."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from holdfast.client.migration.snapshot.errors import MalformedRecord, Unsupported

@@ -1,7 +1,5 @@
 """The tar archive in which Vault and Consul save a Raft snapshot. Its `state.bin` holds the records."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

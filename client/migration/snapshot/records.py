@@ -1,7 +1,5 @@
 """Decrypted records by name and by prefix, with an account of the records that a translator has handled."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator, Mapping
 from typing import Any

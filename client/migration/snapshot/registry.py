@@ -1,7 +1,5 @@
 """The translators, and the order in which they run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from holdfast.client.migration import rules

@@ -1,7 +1,5 @@
 """The result of an import: what was imported, and what was not and why."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

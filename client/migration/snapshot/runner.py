@@ -1,7 +1,5 @@
 """Runs the translators, sends their steps, and accounts for the records that no translator claimed."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -39,7 +37,7 @@ _REJECTIONS = (
 _OPT_INS = frozenset({"local_aliases", "reauthenticate_on_renewal", "vault_matching", "vault_session_names"})
 """The parameters that make an object behave as in Vault. A cluster below feature level 6 gets it without them."""
 
-_Outcome = tuple[Step, Sequence[str], errors.HoldfastError | None]
+type _Outcome = tuple[Step, Sequence[str], errors.HoldfastError | None]
 
 
 def run_translators(

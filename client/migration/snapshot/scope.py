@@ -11,8 +11,6 @@ outside its scope. Every step must be idempotent, because an interrupted import 
                 yield scope.step("example role", name, f"roles/{name}", role)
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace

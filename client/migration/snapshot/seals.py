@@ -1,7 +1,5 @@
 """The source's seal, which encrypts its root key and the snapshot's checksums."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

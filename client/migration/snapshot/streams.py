@@ -1,7 +1,5 @@
 """What the readers of all snapshot formats share: limits, and reads whose failures are SnapshotErrors."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import zlib

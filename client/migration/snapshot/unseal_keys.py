@@ -1,7 +1,5 @@
 """Parses unseal keys as operators keep them: one per line, or as the text or JSON that `vault operator init` prints."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Compares an imported cluster with its snapshot. Secrets and tokens are read from the cluster in bulk."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import math

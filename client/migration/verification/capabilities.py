@@ -1,7 +1,5 @@
 """Chooses the paths on which a token's capabilities are compared: paths that match each rule of its policies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 

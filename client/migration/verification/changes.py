@@ -5,8 +5,6 @@ data, including what the API never returns. A change is reported unless it is kn
 the removal of something that had expired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime

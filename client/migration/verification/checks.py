@@ -1,7 +1,5 @@
 """The verifications of an imported cluster. Each needs root tokens, and modifies nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

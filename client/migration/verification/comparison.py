@@ -1,7 +1,5 @@
 """Compares objects in two stores, and records the result without any secret value."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor

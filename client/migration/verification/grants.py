@@ -5,8 +5,6 @@ under which it was accepted in the rehearsal. So is a difference only in listing
 another rule. Any other capability that only the cluster grants is the token's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Compares the contents of secrets engines and auth methods."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Compares each namespace: its mounts, policies, identities and tokens, and what those tokens may do."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from holdfast.client.local_errors import LocalError

@@ -1,7 +1,5 @@
 """Reads and compares the objects of the migration's catalog, such as roles and configurations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Decides whether a finding of the import explains a difference, such as a missing role that the import left out."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable

@@ -5,8 +5,6 @@ they skip or a value that they convert incorrectly. Each function omits a record
 reported it, and if the cluster nevertheless has the object, that is a difference.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import math

@@ -4,8 +4,6 @@ A field is looked up under its own name, in any of Go's spellings, so only the e
 this shares no table with the translators.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

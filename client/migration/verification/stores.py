@@ -1,7 +1,5 @@
 """One read-only interface to Vault and to the cluster, so that the same code describes an object in both."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from functools import partial

@@ -4,8 +4,6 @@ Such a difference needs evidence: a record that has changed since the snapshot. 
 remains, with the ID that it will have at the cutover.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from holdfast.client.migration.verification.comparison import Result, describe_change

@@ -1,7 +1,5 @@
 """Formats the two values of a differing property, unless they could be secret."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import datetime

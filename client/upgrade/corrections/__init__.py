@@ -23,8 +23,6 @@ with the release accepts (`make compare-releases`). The modules of this package 
 At a release, the modules move to a subpackage, such as `from_0_6`, which `PACKAGES` then lists.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 

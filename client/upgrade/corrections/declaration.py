@@ -1,7 +1,5 @@
 """The declaration of a change of behavior. The package's docstring has an example."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

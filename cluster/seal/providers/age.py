@@ -4,8 +4,6 @@ Uses X25519 (age-encryption.org/v1) through pyrage. age has no associated data, 
 `envelope.py` binds the stored root key to this cluster and provider.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ The cluster id and the provider's type and name are sent as the encryption conte
 in CloudTrail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The vault wraps with the newest key version, and the wrap records that version. 
 long as the older version exists.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

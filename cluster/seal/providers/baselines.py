@@ -4,8 +4,6 @@ The record exists from feature level 6. It is apart from the providers' record, 
 command and starts no health check.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus

@@ -1,7 +1,5 @@
 """The registry of provider types. A new type needs one module and one entry here."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ A provider wraps short secrets under a key that never leaves it. It receives one
 key (see `envelope`). Its calls block, so they run in a separate process with a deadline (see `processes`).
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -4,12 +4,9 @@ Credentials are local to each node and never replicated. Files are reread on eac
 renewed without a restart.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -20,14 +17,14 @@ from holdfast.common.references import is_reference
 _FILE_BYTES_MAX = 64 * 1024
 
 
-class _Entry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="type"):
+class BaseCredentials(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="type"):
     """The node.yaml entry with a node's credentials for one auto-unseal provider."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__}>"  # an entry may contain a secret
 
 
-class TransitCredentials(_Entry, frozen=True, kw_only=True, tag="transit"):
+class TransitCredentials(BaseCredentials, frozen=True, kw_only=True, tag="transit"):
     """Credentials for a transit provider.
 
     token_file, token_env, token: the token, from a file's first line, an environment variable or the entry itself.
@@ -46,7 +43,7 @@ class TransitCredentials(_Entry, frozen=True, kw_only=True, tag="transit"):
     address: str = ""
 
 
-class AwsKmsCredentials(_Entry, frozen=True, kw_only=True, tag="awskms"):
+class AwsKmsCredentials(BaseCredentials, frozen=True, kw_only=True, tag="awskms"):
     """Credentials from the AWS chain (environment, shared files, instance role), optionally with a named profile.
 
     access_key, secret_key, session_token: static credentials to use instead of the chain.
@@ -60,7 +57,7 @@ class AwsKmsCredentials(_Entry, frozen=True, kw_only=True, tag="awskms"):
     endpoint: str = ""
 
 
-class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyvault"):
+class AzureKeyVaultCredentials(BaseCredentials, frozen=True, kw_only=True, tag="azurekeyvault"):
     """Credentials for Azure Key Vault.
 
     tenant_id, client_id, secret_file: an application, with its secret on the file's first line. `client_id` alone
@@ -79,13 +76,13 @@ class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyv
     ca_file: str = ""
 
 
-class GcpCkmsCredentials(_Entry, frozen=True, kw_only=True, tag="gcpckms"):
+class GcpCkmsCredentials(BaseCredentials, frozen=True, kw_only=True, tag="gcpckms"):
     """Credentials for Cloud KMS: a Google credentials file, or else Application Default Credentials."""
 
     credentials_file: str = ""
 
 
-class Pkcs11Credentials(_Entry, frozen=True, kw_only=True, tag="pkcs11"):
+class Pkcs11Credentials(BaseCredentials, frozen=True, kw_only=True, tag="pkcs11"):
     """The vendor's PKCS#11 library, and the PIN from a file's first line, an environment variable or the entry."""
 
     module: str
@@ -94,7 +91,7 @@ class Pkcs11Credentials(_Entry, frozen=True, kw_only=True, tag="pkcs11"):
     pin: str = ""
 
 
-class AgeCredentials(_Entry, frozen=True, kw_only=True, tag="age"):
+class AgeCredentials(BaseCredentials, frozen=True, kw_only=True, tag="age"):
     """An identity file in the format of age-keygen."""
 
     identity_file: str
@@ -112,12 +109,11 @@ Credentials = (
 KINDS = ("transit", "awskms", "azurekeyvault", "gcpckms", "pkcs11", "age")
 """The auto-unseal provider types that `seal.providers` in node.yaml accepts."""
 
-Entry = TypeVar("Entry", bound=_Entry)
 
 _FILES = ("token_file", "ca_file", "module", "pin_file", "identity_file", "secret_file", "credentials_file")
 
 
-def with_paths_from[Entry: _Entry](credentials: Entry, folder: Path) -> Entry:
+def with_paths_from[Entry: BaseCredentials](credentials: Entry, folder: Path) -> Entry:
     """Return the entry with its relative paths resolved against `folder`."""
     paths = {name: getattr(credentials, name, "") for name in _FILES}
     return msgspec.structs.replace(credentials, **{n: str(folder / value) for n, value in paths.items() if value})

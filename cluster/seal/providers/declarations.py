@@ -1,7 +1,5 @@
 """The providers that a node's file declares, and how they differ from the stored ones."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -11,8 +11,6 @@ traffic therefore also needs the record, the binding holds even if the provider 
 types share one format and one set of tests.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ The cluster id and the provider's type and name are sent as additional authentic
 key version.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The result of this node's last call to each provider. This module does no I/O."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ A check runs every `provider_check_interval`, with 25% jitter. A sealed node's u
 changes are logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress

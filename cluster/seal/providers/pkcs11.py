@@ -6,8 +6,6 @@ CKM_AES_GCM is supported by SoftHSM 2.6 and current HSMs, is authenticated, and 
 `pkcs11_token.py` finds the token and logs in.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any

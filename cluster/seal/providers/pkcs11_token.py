@@ -5,8 +5,6 @@ Tokens lock after a few wrong PINs. A node therefore never resends a rejected PI
 Error messages include only the names of PKCS#11 return codes from the library.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Hardening for a worker process that passes secrets to a third-party library."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

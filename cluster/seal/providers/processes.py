@@ -11,8 +11,6 @@ Each provider has one worker at a time, and two checks run concurrently. The res
 streams, whose buffer would survive sealing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -6,8 +6,6 @@ All providers share one record, so every change conflicts with concurrent change
 renews all wraps in one batch.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, Binding

@@ -1,7 +1,5 @@
 """Digests of rejected credentials. Retrying a wrong PIN would lock a token permanently."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

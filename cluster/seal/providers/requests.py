@@ -3,8 +3,6 @@
 The worker reads one msgpack request from standard input and writes one msgpack response to standard output.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Literal, Protocol
 

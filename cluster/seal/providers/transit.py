@@ -7,8 +7,6 @@ Any server with this API works (https://developer.hashicorp.com/vault/api-docs/s
 on every call, so that an agent can renew the token. Redirects are not followed, because they would leak the token.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

@@ -1,7 +1,5 @@
 """Validation of provider addresses."""
 
-from __future__ import annotations
-
 from urllib.parse import SplitResult, urlsplit
 
 

@@ -4,8 +4,6 @@ Provider credentials (tokens, PINs, identities) and third-party libraries are lo
 that holds the cluster's keys. `processes` explains why.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

@@ -14,8 +14,6 @@ one. An unavailable provider therefore blocks the rotation, and the error names 
 and a keyring rotation change neither the root key nor the wraps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, Never
 

@@ -1,7 +1,5 @@
 """Parses the MFA codes of a request, from Vault's `X-Vault-MFA` header or `mfa_payload` parameter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

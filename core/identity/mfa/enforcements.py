@@ -1,7 +1,5 @@
 """`identity/mfa/login-enforcement`: which logins require MFA, with Vault's paths and parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

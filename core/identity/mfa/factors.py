@@ -6,8 +6,6 @@ Each code is accepted once. After the method's maximum of consecutive failures t
 further failure. An attacker with the password gets about ten guesses on the first day and one a day afterwards.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from datetime import datetime, timedelta
 

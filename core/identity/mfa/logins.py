@@ -5,8 +5,6 @@ MFA requirement. `sys/mfa/validate` continues it with the codes. Both forms run 
 state, so there is only one path from a login to a token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple

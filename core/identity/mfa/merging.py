@@ -3,8 +3,6 @@
 See `core/recovery/merge/DESIGN.md`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from msgspec.structs import replace

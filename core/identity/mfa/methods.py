@@ -1,7 +1,5 @@
 """`identity/mfa/method`: TOTP methods and enrollment, with Vault's paths and parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

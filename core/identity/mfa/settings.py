@@ -3,8 +3,6 @@
 They are one record in the identity store, `mfa`, because every login reads all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 
 import msgspec

@@ -6,8 +6,6 @@ A directive expands to a complete JSON value, including quotes. As in Vault, a m
 string, list or object.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from datetime import datetime

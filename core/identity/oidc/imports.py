@@ -1,7 +1,5 @@
 """`identity/import/oidc/`: stores the signing keys and the client credentials of a Vault snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any

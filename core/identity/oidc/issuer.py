@@ -4,8 +4,6 @@ Without a configured issuer, all nodes use the API address of the node that init
 earlier release initialized has no such record and never gets one, because its verifiers know the nodes' own addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 
 from holdfast.core.identity.oidc.records import DEFAULT, Store

@@ -3,8 +3,6 @@
 Key pairs have random IDs, so they never collide. Those of the other history are only published.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from datetime import timedelta
 

@@ -4,8 +4,6 @@ An authorization code is valid for five minutes and can be used once. An access 
 It can therefore reach only `userinfo`, which is open to every token and checks where the token was issued.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

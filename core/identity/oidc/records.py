@@ -10,10 +10,7 @@ oidc/client-id/<id>         the client's name
 oidc/provider/<name>        the clients and scopes of one issuer URL
 """
 
-from __future__ import annotations
-
 from datetime import datetime
-from typing import TypeVar
 
 import msgspec
 
@@ -144,9 +141,6 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
         return f"<Code for {self.client_id}>"  # a plain challenge equals its verifier
 
 
-T = TypeVar("T", Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)
-
-
 def decode[T: (Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)](record: bytes, kind: type[T]) -> T:
     """Decode a stored record. Raises BadRecord."""
     return decode_record(record, kind, "an OIDC provider record")
@@ -163,12 +157,14 @@ class Store:
         """Return an encoded record without making it a precondition."""
         return await read_briefly(self.namespace_view, f"{IDENTITY_NAME}/oidc/{path}")
 
-    async def get(self, path: str, kind: type[T]) -> T | None:
+    async def get[T: (Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)](
+        self, path: str, kind: type[T]
+    ) -> T | None:
         """Return the record at a path, or None."""
         record = await self.view.get(path)
         return None if record is None else decode(record, kind)
 
-    def put(self, path: str, record: T) -> None:
+    def put[T: (Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)](self, path: str, record: T) -> None:
         self.view.put(path, msgspec.msgpack.encode(record))
 
     async def key(self, name: str) -> Key | None:

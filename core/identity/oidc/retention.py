@@ -3,8 +3,6 @@
 Signing a token writes nothing, so that time is derived from the TTLs of the roles and clients.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime, timedelta
 

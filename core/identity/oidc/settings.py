@@ -1,8 +1,6 @@
 """`identity/oidc`: manages keys, roles, scopes, assignments, clients and providers, with Vault's paths and
 parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

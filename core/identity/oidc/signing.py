@@ -1,7 +1,5 @@
 """Generates, rotates and publishes signing keys, and signs and verifies JWTs (RFC 7517 to 7519)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime

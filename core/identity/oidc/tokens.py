@@ -1,7 +1,5 @@
 """Identity tokens: JWTs, signed by the cluster, that prove an entity's identity to other systems, as in Vault."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The leader's OIDC maintenance: rotates signing keys on schedule and deletes expired authorization codes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ A crash or leader change between a hook and its commit is simulated by discardin
 call on a new engine instance.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterator, Mapping

@@ -10,8 +10,6 @@ A failing check raises NotConforming, which lists each violation. Everything run
 real one, with deterministic time and randomness. No test framework is required.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

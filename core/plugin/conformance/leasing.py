@@ -10,8 +10,6 @@ list  live, gone
 read  live, gone      a page of records: {"found": {...}, "after": ""}
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -1,19 +1,15 @@
 """An in-memory StorageView that is as strict as the real one, and a detector for side effects."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from holdfast.core.mounts.paths import split
 from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
-
-T = TypeVar("T")
 
 
 class MemoryView:
@@ -51,7 +47,7 @@ class MemoryView:
             raise TypeError("the value must be bytes")
         self._written[path] = value
 
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T:
         return parse(await self.get(path))
 
     async def feature_level(self) -> FeatureLevel:

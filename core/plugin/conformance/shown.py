@@ -1,7 +1,5 @@
 """Extracts the strings that a log could reveal from an error or a value."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs an engine's sample requests in memory as the core would: routed, parsed, and in one transaction each."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

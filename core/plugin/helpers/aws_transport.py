@@ -1,7 +1,5 @@
 """Sends botocore's requests through the outbound layer. Its own transport cannot limit the time of a response."""
 
-from __future__ import annotations
-
 import functools
 import io
 import os

@@ -1,7 +1,5 @@
 """The setting `azure_vault`, with which a KV, transit or PKI mount keeps Azure's guarantees through every API."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from holdfast.core.plugin.fields import Boolean

@@ -1,7 +1,5 @@
 """Lets a periodic task visit every existing record of a folder once, for example to index it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.core.plugin.internal.contract import StorageView

@@ -1,7 +1,5 @@
 """Batch requests: `batch_input` is a list of parameter objects, and each item gets its own result or error."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping

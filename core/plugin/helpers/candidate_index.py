@@ -6,8 +6,6 @@
 in their transaction, so a write that began before it conflicts instead of leaving a gap. Readers need COMPLETE.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.core.plugin.internal.contract import StorageView

@@ -7,8 +7,6 @@ deleted-connections/<path>/<n>   in the mount: the record that deletion number n
 A lease stores the counter, so no clock decides whether it belongs to a deleted connection or to its successor.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 

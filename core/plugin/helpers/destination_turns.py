@@ -1,7 +1,5 @@
 """Orders the due records of a mount with several destinations, so that one that hangs does not hold up the others."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping

@@ -3,8 +3,6 @@
 due/<slot>/<folder>:<name>   schedules <folder>/<name> in a 10-second slot; a retry holds the last error
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 import structlog

@@ -1,7 +1,5 @@
 """The keys of `Login.known` under which a token keeps its holder's credential. The value ends with the token."""
 
-from __future__ import annotations
-
 ACCESS_TOKEN = ":access_token"  # noqa: S105
 PASSWORD = ":password"  # noqa: S105
 

@@ -3,8 +3,6 @@
 The object's own record decides when it is due. An entry in another hour is moved when its hour comes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 Redirects are not followed, and the node's outbound proxy applies. These functions block.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import ssl

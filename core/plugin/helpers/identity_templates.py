@@ -1,7 +1,5 @@
 """Renders identity templates such as `{{identity.entity.name}}`, as in policy paths."""
 
-from __future__ import annotations
-
 from holdfast.common import insecure
 from holdfast.core import identity_templates as templates
 from holdfast.core.plugin.internal.contract import Caller

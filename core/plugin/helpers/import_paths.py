@@ -1,7 +1,5 @@
 """Declares the paths through which a snapshot import stores what the public API cannot set."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Parameter types and names that the import paths of tokens, identities and auth methods share."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Encoding and parsing a user's JSON in a handler without blocking the event loop: 1 MiB can hold 500,000 values."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from holdfast.common import json_codec, json_worker

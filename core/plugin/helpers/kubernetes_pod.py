@@ -1,7 +1,5 @@
 """The CA and the service account token that Kubernetes mounts into the node's own pod."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Kubernetes label selectors in JSON or YAML, for the Kubernetes secrets engine and auth method. No I/O."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

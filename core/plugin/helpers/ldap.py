@@ -3,8 +3,6 @@
 Connections use ldap3, from the `ldap` extra, which is imported on first use.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Tries the servers of an LDAP configuration, for a `Probe`."""
 
-from __future__ import annotations
-
 from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.destinations import url_address
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint, connected

@@ -3,8 +3,6 @@
 local/left-in-place/<id>   `LeftInPlace`, until an operator dismisses it. Older releases do not read it
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A parameter of a patch that is merged into a stored map, as in a JSON merge patch (RFC 7396)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """A parameter that names a point in time, in the forms of `common/times.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime

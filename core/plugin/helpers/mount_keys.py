@@ -6,8 +6,6 @@
 Both kinds of ciphertext are authenticated, so a reader can try each key.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Merges objects that share one record and have no creation time, one by one (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Merges the settings of a mount, some of which cannot be undone (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 

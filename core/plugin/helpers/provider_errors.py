@@ -1,7 +1,5 @@
 """Extracts a provider's reason from its error response, without the secrets that it may quote. No I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Converts the expiry that a provider returns with a credential, for `SideEffect.lifetime_s`."""
 
-from __future__ import annotations
-
 import math
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The periods of a key's rotation policy: ISO 8601 durations, with 30 days to a month and 365 to a year. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from holdfast.proto.errors import InvalidArgument

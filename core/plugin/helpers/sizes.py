@@ -1,7 +1,5 @@
 """Parses sizes in options and settings: a number of bytes, or a string such as `100MiB`."""
 
-from __future__ import annotations
-
 _UNITS = {"": 1, "B": 1, "KIB": 1024, "MIB": 1024**2, "GIB": 1024**3, "KB": 10**3, "MB": 10**6, "GB": 10**9}
 
 

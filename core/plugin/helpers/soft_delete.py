@@ -1,7 +1,5 @@
 """Soft delete settings that several engines share: the recovery period and purge protection."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import msgspec

@@ -1,7 +1,5 @@
 """Finds stored names that differ from a given name only in the case of ASCII letters."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 

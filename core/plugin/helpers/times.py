@@ -1,7 +1,5 @@
 """Formats times and durations as Vault does."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import msgspec

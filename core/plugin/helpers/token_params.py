@@ -3,8 +3,6 @@
 An auth method stores `TokenParams` in its own record and builds a Login from them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
 

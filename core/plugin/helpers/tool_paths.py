@@ -1,7 +1,5 @@
 """The random and hash paths that `sys/tools/` and the transit engine share. They store nothing."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

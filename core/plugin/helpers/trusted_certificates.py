@@ -1,7 +1,5 @@
 """Reports the expiry of the certificates that a mount is configured to trust."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Patterns and templates that can never match. Vault accepts them, and they allow nothing, so they are only unwise."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holdfast.common.insecure import Risk

@@ -3,8 +3,6 @@
 An ID therefore never refers to a version of an earlier object with the same name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container
 

@@ -1,7 +1,5 @@
 """Lets an auth method tell a login's user or role from a later one with the same name, as its `account_of_login`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime

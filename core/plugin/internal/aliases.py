@@ -1,17 +1,13 @@
 """Keeps the released names of renamed dataclass fields working in plug-ins."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import operator
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def field_aliases(**aliases: str) -> Callable[[type[T]], type[T]]:
+def field_aliases[T](**aliases: str) -> Callable[[type[T]], type[T]]:
     """Let a frozen dataclass accept each alias as a keyword and as an attribute. aliases: the field of each alias.
 
     An alias overrides its field, because `dataclasses.replace` passes every field along with the changes.

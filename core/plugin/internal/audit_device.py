@@ -9,8 +9,6 @@ first. mac is HMAC-SHA-256(chain key, SHA-256(the line up to and including the c
 the hash of the previous one, so the last MAC authenticates all lines, and only a key holder can compute it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

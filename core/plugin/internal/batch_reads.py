@@ -1,7 +1,5 @@
 """The contract of `OperationSpec.read_batch`, with which a built-in engine serves many authorized reads at once."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any

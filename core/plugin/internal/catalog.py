@@ -1,7 +1,5 @@
 """A plug-in's catalog entry."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holdfast.core.plugin.internal.contract import Engine

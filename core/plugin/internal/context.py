@@ -1,12 +1,10 @@
 """A handler's inputs: its transactional storage view, and a context with the caller, time, randomness and services."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -20,13 +18,11 @@ from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 
-T = TypeVar("T")
-
 
 class Compute(Protocol):
     """Runs expensive pure functions off the event loop."""
 
-    async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a pure function in a thread and return its result. Raises Overloaded if the queue is full.
 
         Results are memoized per request, however often the handler runs, so the arguments must be hashable. Equal
@@ -83,7 +79,7 @@ class StorageView(Protocol):
         """
         ...
 
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T:
         """Return `parse` applied to the record at a path, or to None if there is none.
 
         For small records the result is cached until the record changes or the node is sealed. It must therefore not

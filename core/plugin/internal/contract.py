@@ -4,8 +4,6 @@ A handler sees only its context (`context.py`) and its storage view. Its writes 
 than once per request, after a conflict, so it must have no effects outside its view.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol

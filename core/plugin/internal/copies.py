@@ -1,7 +1,5 @@
 """Copies route declarations. Building a router makes hundreds of copies, and `dataclasses.replace` is slow."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Lets a plugin list what outlives the person who created it, as its attribute `creations` (see `core/removal`)."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ ordinary request that would do the same. That request is authorized and audited 
 handler's transaction. `pipeline/delegation.py` is the implementation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol

@@ -3,8 +3,6 @@
 They are not subclasses, because a released client would not recognize a new class on the wire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 MISSING_PARAMETER: Mapping[str, str] = {"kind": "missing_parameter"}

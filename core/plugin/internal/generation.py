@@ -4,20 +4,16 @@
 it by its position in the evaluation: no two calls of one evaluation share a result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
-
-T = TypeVar("T")
 
 
 class Generate(Protocol):
     """Runs functions with a random result off the event loop."""
 
-    async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
+    async def __call__[T](self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function in a thread. Every call returns a new result.
 
         The arguments must be hashable. Raises Overloaded if the queue is full.
@@ -38,7 +34,7 @@ class Generations(msgspec.Struct, eq=False):
     results: dict[tuple[Any, ...], Any] = {}
     """By position and call, because another evaluation may need another kind of key there."""
 
-    async def generate(self, evaluation: Hashable, function: Callable[..., T], /, *args: Any) -> T:
+    async def generate[T](self, evaluation: Hashable, function: Callable[..., T], /, *args: Any) -> T:
         """Implement `Generate` for an evaluation."""
         position = self.call_counts.get(evaluation, 0)
         self.call_counts[evaluation] = position + 1

@@ -4,11 +4,9 @@ A plugin declares a hook by having an attribute of that name. Only `resolve_hook
 node starts. The rest of the core uses the record, so mypy checks each name and call.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, fields
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.diagnostics import Finding
@@ -29,10 +27,9 @@ from holdfast.core.plugin.usage import UsageReport
 from holdfast.core.request import Login, NewLease
 from holdfast.proto.errors import HoldfastError
 
-T = TypeVar("T")
-_Async = Coroutine[Any, Any, T]
+type _Async[T] = Coroutine[Any, Any, T]
 PeriodicStep = Callable[[PeriodicContext, StorageView], _Async[bool]]
-_RevokeMany = Callable[[Sequence[LeaseContext], StorageView], _Async[Mapping[str, HoldfastError | None]]]
+type _RevokeMany = Callable[[Sequence[LeaseContext], StorageView], _Async[Mapping[str, HoldfastError | None]]]
 _Options = Mapping[str, str]
 _Metadata = Mapping[str, str]
 

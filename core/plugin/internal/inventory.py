@@ -4,8 +4,6 @@
 them from the responses of the older release, and also runs the plugin's `diagnose` on the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast

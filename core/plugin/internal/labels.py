@@ -1,7 +1,5 @@
 """The default labels of parameters and paths. A declaration's `label` replaces one that would not be clear."""
 
-from __future__ import annotations
-
 import re
 
 _ACRONYMS = re.compile(

@@ -4,8 +4,6 @@ A failover and a restore then list each object by its API path. A declared objec
 without the plugin's other records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 

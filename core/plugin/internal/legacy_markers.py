@@ -6,8 +6,6 @@ the folder has read. The records are those of release 0.3.0, whose nodes and clu
 New code needs no marker. Delete this module when levels below 3 are no longer supported.
 """
 
-from __future__ import annotations
-
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.storage import compatibility
 

@@ -3,8 +3,6 @@
 A plugin declares `merge_rules`. `unsent apply` and `snapshot repair` run the same rules, and permit different steps.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping

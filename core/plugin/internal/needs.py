@@ -1,7 +1,5 @@
 """What a stored object can need from a node. Members send these values to each other, so they contain no secret."""
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.plugin_host.catalog import Entry

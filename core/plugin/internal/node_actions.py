@@ -5,8 +5,6 @@ action runs once, outside any transaction, on the leader or on the node that rec
 `pipeline/node_operations.py` runs them.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace

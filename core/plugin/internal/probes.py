@@ -1,7 +1,5 @@
 """Lets an engine try a configuration against its external system, for `holdfast migrate preflight`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What a built-in engine may know about the copy of its data that it runs on."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Lets an engine tell access analysis about a restriction that it enforces itself, such as a resource policy."""
 
-from __future__ import annotations
-
 from typing import Protocol, runtime_checkable
 
 from holdfast.core.plugin.internal.context import Caller

@@ -1,7 +1,5 @@
 """The policy check for a request whose handler finds that it amounts to another one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,16 +1,12 @@
 """A view of a mount with uncommitted records on top, and no limit on their size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TypeVar, cast
+from typing import cast
 
 from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.internal.merging import LOCAL, Histories, Records
 from holdfast.storage.paths import local_path
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 
 class Draft:
@@ -50,7 +46,7 @@ class Draft:
         self.read_paths.add(path)
         return self.records[path] if path in self.records else await self.get_stored(path)
 
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T:
         return parse(await self.get(path))
 
     def put(self, path: str, value: bytes) -> None:

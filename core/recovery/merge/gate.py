@@ -1,7 +1,5 @@
 """Stops a merge without `-force` from adding what the serving history may have removed (`DESIGN.md`, "The gate")."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import obligations
 from holdfast.core.plugin.internal.merging import Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced

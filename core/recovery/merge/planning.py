@@ -1,7 +1,5 @@
 """Runs a merge rule on a draft, and divides its writes into batches."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

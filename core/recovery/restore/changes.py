@@ -1,7 +1,5 @@
 """Collects what the real history did to the records of one merge rule, relative to the snapshot."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from holdfast.core.plugin.internal.merging import ChangedObject

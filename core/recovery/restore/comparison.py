@@ -1,7 +1,5 @@
 """Compares a snapshot with the state that it replaces, and returns the records to restore together with it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext

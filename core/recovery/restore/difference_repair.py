@@ -1,7 +1,5 @@
 """Describes one difference, and takes the steps of its merge that the operator has asked for."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime

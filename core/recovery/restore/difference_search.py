@@ -1,7 +1,5 @@
 """The part of a comparison that finds later keys, and what the snapshot revives."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractContextManager

@@ -7,8 +7,6 @@ local/restore/replaced/<digest>/<n>       its records in the replaced state, in 
 local/restore/replaced/<digest>/progress  how far an interrupted adoption came
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 local/restore-dropped  digests of the records that restores removed: their return is not a revival
 """
 
-from __future__ import annotations
-
 import hashlib
 
 DROPPED_PATH = "local/restore-dropped"

@@ -3,8 +3,6 @@
 A finding is deleted only once it is repaired, so a request can be repeated or interrupted.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ Each restore begins a branch, which has the restore's ID (`storage/restore_id.py
 local/restore/lineage   `Lineage`
 """
 
-from __future__ import annotations
-
 import enum
 from datetime import datetime
 from typing import NamedTuple

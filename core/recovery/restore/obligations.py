@@ -1,7 +1,5 @@
 """Adds the obligations of the replaced state to the snapshot, or lists their objects as left in place."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 

@@ -1,7 +1,5 @@
 """Repairs the finding about one password: tests a login, then adopts the newer password or sets a fresh one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager

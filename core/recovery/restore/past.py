@@ -1,7 +1,5 @@
 """What a comparison knows of earlier restores, and what it leaves for the next one."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

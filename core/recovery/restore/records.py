@@ -8,8 +8,6 @@ removal/<uuid>     an unfinished removal whose replaced settings were not kept (
 copy/<uuid>/       a mount's replaced storage, if the snapshot's cannot revoke them
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Any

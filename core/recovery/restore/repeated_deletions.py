@@ -3,8 +3,6 @@
 The disabled object does not show that, so without a marker a further restore would repeat only a part of the deletion.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Step

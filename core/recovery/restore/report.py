@@ -1,7 +1,5 @@
 """Describes what a restore left to be repaired, for `sys/attention` and `sys/restore-repair`."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncIterator, Sequence
 from datetime import datetime, timedelta

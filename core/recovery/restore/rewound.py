@@ -9,8 +9,6 @@ local/restore/rewound/<n>  the notes, in parts
 The note of a path that a repair has written since no longer counts (`recovery/markers.py`).
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ Older releases ignore these records, and a hold counts only while its difference
 local/restore/held/<object>/<digest>  the time until which the difference with this digest holds the object
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime, timedelta
 

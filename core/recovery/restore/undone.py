@@ -7,8 +7,6 @@ local/restore/undone-access/<digest>   a change of who may log in, or of what th
 local/restore/undone-other/<digest>    any other change
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from datetime import datetime

@@ -5,8 +5,6 @@ Older releases ignore the record, and may restore it with a snapshot, so it name
 local/restore/undone-listed   the stored ID of a restore whose changes are all listed, or that an operator has reviewed
 """
 
-from __future__ import annotations
-
 from holdfast.core.recovery.restore.lineage import load_lineage
 from holdfast.core.recovery.restore.records import PREFIX
 from holdfast.storage import restore_id

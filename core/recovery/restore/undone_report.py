@@ -1,7 +1,5 @@
 """Describes the undone changes to one caller."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.core.attention.visibility import Visibility

@@ -1,7 +1,5 @@
 """The part of a comparison that lists every object which differs, unless a merge rule has a step for it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import AbstractContextManager

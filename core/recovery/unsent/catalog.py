@@ -1,7 +1,5 @@
 """Groups retained records into changes, and names them by their API paths."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence

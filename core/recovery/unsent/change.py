@@ -3,8 +3,6 @@
 A change is the smallest group of unreplicated records that can be re-applied without leaving the data inconsistent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal

@@ -3,8 +3,6 @@
 They are written through the token and lease stores, which maintain the indexes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Re-applies unreplicated objects through their owner's merge rules (`core/recovery/merge/DESIGN.md`)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

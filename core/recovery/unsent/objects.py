@@ -1,7 +1,5 @@
 """Groups the unsent records that no rule merges by the object that they belong to, such as a user or a role."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Re-applies the removal of a person (`core/removal/DESIGN.md`), but only after their entity is disabled."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from holdfast.core.identity import identity_prefix

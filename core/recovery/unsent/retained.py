@@ -1,7 +1,5 @@
 """Decrypts the unreplicated data that this cluster saved when another was promoted, and indexes it by storage path."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress

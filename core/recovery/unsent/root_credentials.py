@@ -4,8 +4,6 @@ No record shows which, and a rotated credential has no other copy. So a login or
 choice can be undone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Describes an unsent change to an operator: its row in the list, and its object on each side."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Lists, reads and re-applies the changes that this cluster had and a promoted cluster lacked."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence

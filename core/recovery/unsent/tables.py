@@ -3,8 +3,6 @@
 They are re-applied one entry at a time, so that the entries which the new primary has added are preserved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 

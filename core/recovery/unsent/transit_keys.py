@@ -1,7 +1,5 @@
 """Applies a secret only together with the transit key versions that decrypt it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache

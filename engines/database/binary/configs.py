@@ -1,7 +1,5 @@
 """Builds the connection of a binary plugin from a request."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

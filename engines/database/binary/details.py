@@ -1,7 +1,5 @@
 """The connection details of a binary plugin. It does not declare which are secret, so names and values decide. Pure."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

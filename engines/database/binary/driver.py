@@ -5,8 +5,6 @@ lease is confirmed. If that fails, the leader still knows the ticket's name and 
 leader or the plugin during the call leaves a user behind: nobody has its credential, and the revocation logs it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping, Sequence

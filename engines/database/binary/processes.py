@@ -4,8 +4,6 @@ A process is initialized once, because plugins cache their sessions. Other detai
 another process, and the previous one ends when its calls have returned.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

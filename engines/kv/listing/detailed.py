@@ -1,7 +1,5 @@
 """Secret lists that include metadata, for protocols whose lists contain more than names."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from functools import partial

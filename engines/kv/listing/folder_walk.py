@@ -4,8 +4,6 @@ A walk never enters a folder that the caller may not list, and skips what a list
 is therefore one that the caller could find with LIST requests, and is safe to return as a cursor.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import NamedTuple

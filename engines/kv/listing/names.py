@@ -1,7 +1,5 @@
 """Secret lists: one level or recursive, and optionally filtered by the caller's permissions."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncGenerator
 from functools import partial

@@ -1,7 +1,5 @@
 """Finds the secrets whose recovery window has ended, and whose records await their purge. Lists omit them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from holdfast.core.plugin import StorageView

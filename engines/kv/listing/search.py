@@ -4,8 +4,6 @@ Names are encrypted, so there is no index. A request scans for a bounded time an
 scanned ahead of the metadata, because a name costs a fraction of a metadata record.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Computes the secret that results from two histories. No I/O."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 

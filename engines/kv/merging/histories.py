@@ -1,7 +1,5 @@
 """A secret in two histories, and what is known about their common past."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

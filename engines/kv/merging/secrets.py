@@ -1,7 +1,5 @@
 """The merge rule for a secret with its versions, labels, key, resource policy and rotation."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import suppress

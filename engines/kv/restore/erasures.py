@@ -10,8 +10,6 @@ folder `retained` also outlives the mount. The buckets keep concurrent purges fr
 false "no": when a bucket has dropped an entry, all of its paths count as erased at that entry's time.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """`sys/kv/restore`: point-in-time restore of a secret, a folder or a mount. `restore/secret.py` handles each secret."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import closing
 from datetime import timedelta

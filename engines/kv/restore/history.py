@@ -1,7 +1,5 @@
 """Pure functions that tell from a secret's metadata which version a read returned at an earlier time."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from holdfast.engines.kv.secret import Secret

@@ -1,7 +1,5 @@
 """Point-in-time restore of one secret: finds its value at that time, and writes it through the ordinary API routes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any

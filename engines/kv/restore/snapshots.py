@@ -1,7 +1,5 @@
 """The interface through which a restore reads a KV mount in a cluster snapshot. `server/snapshots/` implements it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The snapshots of one restore request: which ones it uses, and the mount in each that corresponds to today's."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Lets a restore keep the value that a rotator has set since the snapshot, and its repair test and serve that again."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial

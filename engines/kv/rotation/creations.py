@@ -1,7 +1,5 @@
 """Finds and disables rotations for the removal of the person who last configured them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 

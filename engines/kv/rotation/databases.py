@@ -6,8 +6,6 @@ users, so that recently read credentials stay valid.
 Secrets have the same keys as in AWS: `username`, `password`, `host`, `port`, `dbname`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol

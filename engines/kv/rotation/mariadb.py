@@ -6,8 +6,6 @@ working, and the administrator needs no right to grant what both users already h
 
 # ruff: noqa: S608  (statements are assembled from constants, and user names are validated before substitution)
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """The endpoints for rotation and rotators."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.names import PAGING
 from holdfast.engines.kv.rotation.rotators import ROTATOR, delete_rotator, list_rotators, read_rotator, write_rotator

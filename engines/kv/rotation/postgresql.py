@@ -3,8 +3,6 @@
 `{{name}}` is the next user, and `{{first}}` the current one.
 """
 
-from __future__ import annotations
-
 # Users control their own settings, so each value is quoted, and none takes effect in the administrator's session.
 # A setting that is obsolete, or that the administrator may not change, does not stop the rotation.
 COPY_SETTINGS = """DO $holdfast$

@@ -1,7 +1,5 @@
 """Random password generation with the rules of AWS Secrets Manager, for clients and for rotation."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import Callable, Mapping
 from typing import Any

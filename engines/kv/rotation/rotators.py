@@ -5,8 +5,6 @@ Operators configure them, because they determine which hosts nodes connect to.
 rotators/<name>   a `Rotator`
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Each step's result is stored before the next step starts. Steps are idempotent, 
 a crash, or a conflict with a concurrent write to the secret.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import urllib.parse

@@ -7,8 +7,6 @@ The handlers here configure and start rotations, and `rotate_due` runs them. The
 metadata, because an external rotator modifies the secret while a step is in progress.
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The conditions under which a built-in rotator uses transit keys, which it does with its requester's rights."""
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

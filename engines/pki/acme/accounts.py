@@ -1,7 +1,5 @@
 """ACME account endpoints, and external account binding (EAB) keys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

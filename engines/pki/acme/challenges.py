@@ -4,8 +4,6 @@ One write marks a challenge as processing. The leader then validates it, and a s
 node crashes in between, the engine's periodic task finds the marker and repeats the validation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from typing import Any

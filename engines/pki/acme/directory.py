@@ -1,7 +1,5 @@
 """ACME directories, and the signature, nonce and account checks that every signed request passes through."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

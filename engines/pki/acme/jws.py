@@ -1,7 +1,5 @@
 """Parsing and verification of JWS requests (RFC 7515, as profiled by RFC 8555) and their keys. No I/O."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """DNS queries for ACME validation. Imported on first use, because the DNS library takes 5 MB and 0.1 s to load."""
 
-from __future__ import annotations
-
 import dns.asyncresolver
 import dns.exception
 

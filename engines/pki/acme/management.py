@@ -1,7 +1,5 @@
 """The operator's endpoints for ACME accounts: list, inspect, revoke and reinstate. They require a token."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Single-use ACME nonces, valid for 30 minutes. Any node can issue a nonce, and only used nonces are stored."""
 
-from __future__ import annotations
-
 import hmac
 
 from holdfast.common.unpadded_base64 import encode_unpadded

@@ -1,7 +1,5 @@
 """ACME order endpoints: create an order, finalize it once all identifiers are validated, and fetch the certificate."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The ACME paths under each of a mount's directories, and the config/acme endpoint."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

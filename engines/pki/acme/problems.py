@@ -1,7 +1,5 @@
 """ACME errors, returned to clients as problem documents (RFC 8555, 6.7)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 _STATUS = {

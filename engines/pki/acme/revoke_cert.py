@@ -1,7 +1,5 @@
 """The ACME revoke-cert endpoint (RFC 8555, 7.6)."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys

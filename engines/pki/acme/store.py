@@ -14,8 +14,6 @@ acme/checks/<day>-<id>         a marker that exists while an authorization is be
 The ids of orders and authorizations start with their creation day, so that cleanup can delete whole days.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Any

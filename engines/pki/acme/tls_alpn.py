@@ -1,7 +1,5 @@
 """The `tls-alpn-01` challenge (RFC 8737): the host presents a certificate that contains the key authorization."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import ssl

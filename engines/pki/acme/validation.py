@@ -4,8 +4,6 @@ A node contacts only DNS and the identifier's host, and never through a proxy. A
 resolution, and the connection goes to the checked address, which defeats DNS rebinding.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Certificate policies (RFC 5280, 4.2.1.4): OIDs with an optional CPS URL and user notice."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

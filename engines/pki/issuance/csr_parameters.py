@@ -1,7 +1,5 @@
 """Applies a policy's parameter constraints to the values that a CSR supplies in place of those parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """The common steps of issuance: selecting the issuer, computing the expiry and URLs, and formatting the response."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any

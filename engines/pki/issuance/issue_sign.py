@@ -1,7 +1,5 @@
 """The issue, sign and sign-verbatim endpoints, which issue leaf certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

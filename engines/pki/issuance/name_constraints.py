@@ -1,7 +1,5 @@
 """X.509 name constraints (RFC 5280, 4.2.1.10): building the extension for a CA, and checking names against it."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping
 from datetime import datetime

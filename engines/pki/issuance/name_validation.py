@@ -3,8 +3,6 @@
 The rules are Vault's. Host names and email addresses are compared case-insensitively.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ A certificate without the extension is valid for every purpose (RFC 5280, 4.2.1.
 names that Vault ignores only if another usage remains.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """The values of a CA certificate that every issuance needs. They are public, and cached by the certificate's DER."""
 
-from __future__ import annotations
-
 import functools
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The endpoints that generate root CAs, keys and intermediate CSRs, and that sign other CAs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

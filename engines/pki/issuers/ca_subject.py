@@ -4,8 +4,6 @@ Otherwise Go's verifier no longer finds the issuer of the certificates that the 
 Holdfast 0.3 each encode the same attributes differently.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 A CA is a subject and a key. It may have several certificates, and each of those is an issuer. Certificates are DER.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import itertools

@@ -1,7 +1,5 @@
 """The endpoints that import, list, update and delete a mount's issuers and keys."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 Each change of an issuer or key ends here. The periodic task repeats it for what an earlier release or an import wrote.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Collection, Mapping

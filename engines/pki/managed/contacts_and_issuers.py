@@ -3,8 +3,6 @@
 A named issuer maps the issuer name in a managed certificate's issuance policy to the PKI role that signs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Derives the policy parameters that would issue a certificate like an imported one. No I/O."""
 
-from __future__ import annotations
-
 import contextlib
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The request parameters and response formats of managed certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """The handlers that create, import, read and update managed certificates."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 

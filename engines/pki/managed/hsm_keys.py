@@ -1,7 +1,5 @@
 """Managed certificates whose keys are in the HSM. See also `core/plugin/helpers/crypto/hsm.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any

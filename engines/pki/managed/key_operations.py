@@ -3,8 +3,6 @@
 The certificate's key usage determines the allowed operations. Responses have the same format as in the transit engine.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 

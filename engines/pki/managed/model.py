@@ -12,8 +12,6 @@ managed-issuers/<name>     an issuer name that policies can use (`NamedIssuer`)
 managed-contacts           the contacts (`Contacts`)
 """
 
-from __future__ import annotations
-
 import calendar
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The API paths of managed certificates, which the mount stores with their keys and renews automatically."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from holdfast.core.plugin import Boolean, HandlerContext, Integer, Operation, OperationSpec, PathSpec, StorageView

@@ -4,8 +4,6 @@ Java ignores a key that is not encrypted. The empty password protects nothing, s
 readers accept, and the salt comes from the certificate: a version has the same bytes on every read.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Sequence

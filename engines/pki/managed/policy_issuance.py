@@ -1,7 +1,5 @@
 """Issuance under a managed certificate's policy: self-signed, signed by a role, or as a CSR for an external CA."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta

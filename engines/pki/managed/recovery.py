@@ -1,7 +1,5 @@
 """Soft deletion, recovery, purging, backup and restore of managed certificates."""
 
-from __future__ import annotations
-
 import base64
 
 import msgspec

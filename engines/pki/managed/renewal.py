@@ -1,7 +1,5 @@
 """The periodic task that renews managed certificates before they expire, and purges soft-deleted certificates."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

@@ -1,7 +1,5 @@
 """Loading and saving of managed certificates. `model.py` describes the storage layout."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

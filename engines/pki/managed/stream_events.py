@@ -1,7 +1,5 @@
 """The event of a managed certificate's new version, derived from its record before and after each write."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The periodic task that moves earlier versions to their own records, and deletes those of purged certificates."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.backfill import backfill

@@ -4,11 +4,8 @@ They are recorded by digest, because versions can share a key. The record outliv
 backup exports none of them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
@@ -21,8 +18,6 @@ from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Vers
 FOLDER = "managed-withheld"
 _DIGEST_BYTES = 32
 
-V = TypeVar("V", Version, Pending)
-
 
 @dataclass(frozen=True)
 class WithheldKeys:
@@ -30,7 +25,7 @@ class WithheldKeys:
 
     digests: bytes
 
-    def restrict(self, version: V) -> V:
+    def restrict[V: (Version, Pending)](self, version: V) -> V:
         """Return a version, made non-exportable if it has one of the keys."""
         if self.digests and version.exportable and _digest(version) in self.digests:
             return msgspec.structs.replace(version, exportable=False)

@@ -3,8 +3,6 @@
 The periodic task derives their chains again, and publishes the revocation of an issuer.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 
 import msgspec

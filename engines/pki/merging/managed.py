@@ -1,7 +1,5 @@
 """Merges managed certificates, each with its versions and their private keys."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Merges revocations one by one, because a copied CRL page would lose those of the serving history."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

@@ -4,8 +4,6 @@ upkeep/crls/<issuer id>                            the leader's latest attempt (
 upkeep/crl-copies/<issuer id>/{complete,delta}     what it last signed (`CrlCopy`)
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView

@@ -1,7 +1,5 @@
 """Decides a CRL's dates, number and entries from the ledger, so that all nodes agree on them."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Collection, Mapping

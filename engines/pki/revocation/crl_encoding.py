@@ -3,8 +3,6 @@
 The library encodes a whole CRL in one call that holds the interpreter lock, so even in a thread it would stop the node.
 """
 
-from __future__ import annotations
-
 import functools
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Tests a managed key before a revocation, so that the response can warn of a CRL that will lack it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -3,8 +3,6 @@
 The result is only returned. The mount's own CRLs and OCSP responses do not change.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Signs CRLs on demand and on any node. Each is cached until its date or a summary changes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

@@ -4,8 +4,6 @@ A CRL's date and number derive from stored times, so that all nodes agree. A res
 of those. Both change the version of the mount's index, and the floor is the present until one is stored for it.
 """
 
-from __future__ import annotations
-
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.internal.replicas import RecordVersion, is_secondary, version_of
 from holdfast.engines.pki import records

@@ -7,8 +7,6 @@ A shard is a summary and its pages. A CA's first shard has the CA's name. From f
 revocations has further shards, so that concurrent revocations write different records and can share a commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The OCSP responder (RFC 6960), which reports the revocation status of a certificate."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The endpoints that revoke certificates and issuers. A revocation is published, or the response says why not."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Carries the keys and credentials that no read returns: of SSH, TOTP, RabbitMQ, AWS, AppRole and cert logins."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 

@@ -1,7 +1,5 @@
 """Finds the ways around a denial in Vault: the routes that only Vault has, and the paths that need no token."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 

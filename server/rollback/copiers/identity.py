@@ -1,7 +1,5 @@
 """Carries entities, groups, aliases and MFA methods. Vault assigns its own IDs to those that it lacks."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import replace

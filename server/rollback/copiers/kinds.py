@@ -1,7 +1,5 @@
 """How `objects.py` copies back the kinds of the migration's catalog. Only the exceptions are listed here."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping, Sequence

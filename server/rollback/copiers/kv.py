@@ -1,7 +1,5 @@
 """Carries KV secrets. Versions keep their numbers, so applications can go on with check-and-set."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

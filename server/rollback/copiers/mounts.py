@@ -1,7 +1,5 @@
 """Carries mounts. An imported mount is recognized by its UUID, which survives a move."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

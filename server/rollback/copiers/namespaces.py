@@ -1,7 +1,5 @@
 """Creates, deletes and locks the target's namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.common.migration.versions import VAULT

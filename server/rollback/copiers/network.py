@@ -1,7 +1,5 @@
 """Denies what network rules govern. A rule also covers other paths to the same object, which a policy must list."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from holdfast.common.kv_paths import VAULT_ROUTES

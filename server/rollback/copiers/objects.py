@@ -5,8 +5,6 @@ The manifest says which of them Holdfast has changed. Those are merged into Vaul
 because many writes reset what they omit.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field

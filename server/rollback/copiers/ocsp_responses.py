@@ -1,7 +1,5 @@
 """Compares the answers of Vault's OCSP responder with the status of certificates in Holdfast."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from cryptography.hazmat.primitives import hashes, serialization

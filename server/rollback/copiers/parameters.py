@@ -4,8 +4,6 @@ A target behaves as if the parameter had its default, unless the table of versio
 be a restriction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

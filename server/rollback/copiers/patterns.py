@@ -1,7 +1,5 @@
 """Compares the path patterns of policies. Where a comparison is inexact, it finds too many matches."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

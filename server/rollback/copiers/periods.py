@@ -1,7 +1,5 @@
 """Finds the period with which Vault would renew a token. It is the role's current one, and overrides any increment."""
 
-from __future__ import annotations
-
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.server.rollback.area import Area
 

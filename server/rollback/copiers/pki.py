@@ -1,7 +1,5 @@
 """Carries the keys, issuers and revocations of a PKI mount. Vault assigns its own IDs to those that it lacks."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 

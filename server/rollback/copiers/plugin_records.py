@@ -1,7 +1,5 @@
 """Copies back the storage of an imported plugin mount. The plugin wrote it, so it has the same format in Vault."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Decides what Vault can keep using of the database connections of binary plugins."""
 
-from __future__ import annotations
-
 from holdfast.core.plugin.records import find
 from holdfast.engines.database.binary.details import readable
 from holdfast.engines.database.credential_types import CERTIFICATE

@@ -1,7 +1,5 @@
 """Carries ACL policies. They also close the paths whose restrictions Vault cannot enforce (`Run.denied`)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

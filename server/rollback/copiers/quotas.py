@@ -1,7 +1,5 @@
 """Vault moves a quota with its mount, whereas Holdfast adds a copy. Vault accepts only one quota for a path."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holdfast.common.content_digest import changed_fields

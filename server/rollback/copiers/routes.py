@@ -3,8 +3,6 @@
 Patterns are those of policies, relative to a namespace. Where a comparison is inexact, it finds too many routes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

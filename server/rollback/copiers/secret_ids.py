@@ -1,7 +1,5 @@
 """Brings the secret IDs of an AppRole role up to date. Only their HMACs are known, so writing one needs `sys/raw`."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from datetime import timedelta

@@ -3,8 +3,6 @@
 Without `sys/raw`, Vault cannot get Holdfast's keys. It then rotates out each key that Holdfast has retired.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from datetime import timedelta

@@ -4,8 +4,6 @@ Vault's community edition has no parameter for such a password, so it is written
 endpoint, Vault must rotate the password to know it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from datetime import UTC, datetime, timedelta

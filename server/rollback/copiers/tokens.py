@@ -1,7 +1,5 @@
 """Revokes and renews Vault's tokens and leases as Holdfast did. Vault cannot import those that Holdfast issued."""
 
-from __future__ import annotations
-
 from collections import Counter
 from datetime import datetime
 from functools import partial

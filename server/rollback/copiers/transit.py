@@ -1,7 +1,5 @@
 """Carries transit keys as backups, which have every version and setting, whether or not a key is exportable."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Carries the tuning of mounts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`holdfast-bench stalls` on a real node. Its figures depend on the machine, so only their presence is checked."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Audit search and access analysis on real nodes with worker processes, through the `holdfast` command."""
 
-from __future__ import annotations
-
 import signal
 import ssl
 from contextlib import closing

@@ -1,7 +1,5 @@
 """`holdfast kv search`, `copy`, `move` and `restore` against real nodes, through a follower."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import urllib.request

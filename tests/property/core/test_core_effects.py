@@ -4,8 +4,6 @@ This covers KV, transit and PKI. See `test_core_effects_all_mounts.py` for the o
 `tests/unit/gateways/test_gateways_effects.py` for the protocols.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -4,8 +4,6 @@ Seeded policies use only Vault's paths and wildcards. Effects are observed in Ho
 check does not depend on what the routes declare.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import random

@@ -4,8 +4,6 @@ The cases for effects that follow from the path are generated from the declarati
 the mounts, so no handler reaches an external system.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from typing import Any, NamedTuple

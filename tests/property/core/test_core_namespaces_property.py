@@ -1,7 +1,5 @@
 """Namespace isolation against a reference model, under any order of creations, locks, deletions and requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, field

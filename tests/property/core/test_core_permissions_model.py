@@ -6,8 +6,6 @@ By default, a few deterministic examples run. LIVES=2000 runs that many random o
 HOLDFAST_FIRST_FAILURE=1 stops at the first failure and skips shrinking, which takes minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

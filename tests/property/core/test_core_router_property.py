@@ -1,7 +1,5 @@
 """The router agrees with a reference that compares each request's path with every mount path."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hypothesis import example, given, settings

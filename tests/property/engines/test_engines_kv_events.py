@@ -1,7 +1,5 @@
 """After any changes through any of the engine's routes, a cache that follows the events has what a read returns."""
 
-from __future__ import annotations
-
 import json
 import random
 from contextlib import suppress

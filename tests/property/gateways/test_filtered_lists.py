@@ -1,7 +1,5 @@
 """Under random list filters, every API lists what `sys/capabilities-self` allows, in pages of any size."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

@@ -1,7 +1,5 @@
 """CAs and certificates that another tool has issued."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property

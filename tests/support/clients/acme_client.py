@@ -1,7 +1,5 @@
 """An ACME client for a CoreNode, which can also send invalid signatures."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

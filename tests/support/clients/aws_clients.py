@@ -1,7 +1,5 @@
 """The official AWS clients, configured to reach only a cluster on loopback."""
 
-from __future__ import annotations
-
 import json
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The official Azure clients, configured to reach only a cluster on loopback."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from azure.identity import ClientSecretCredential

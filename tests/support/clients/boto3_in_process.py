@@ -1,7 +1,5 @@
 """A boto3 client that passes its requests directly to the AWS gateway, without a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping

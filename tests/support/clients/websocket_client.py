@@ -3,8 +3,6 @@
 The library's own one reads and writes a TLS socket from two threads, and so loses about one handshake in 300.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections import deque

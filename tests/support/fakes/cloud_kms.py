@@ -4,8 +4,6 @@ Google's fakekms has neither call, so the responses follow our reading of the do
 validates them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A DNS server on loopback that serves the test's records."""
 
-from __future__ import annotations
-
 import socketserver
 import threading
 from collections import defaultdict

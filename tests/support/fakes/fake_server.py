@@ -4,8 +4,6 @@ It provides the proto/v1 guarantees that clients rely on: versions, check-and-se
 errors with google.rpc details. Each call consumes one of `faults` and is recorded in `calls`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

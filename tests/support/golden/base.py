@@ -1,7 +1,5 @@
 """Shared definitions for the script commands."""
 
-from __future__ import annotations
-
 from support.golden.stage import Actor, Stage
 
 

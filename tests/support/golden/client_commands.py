@@ -1,7 +1,5 @@
 """Client commands: writes, reads, membership changes and leadership transfers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

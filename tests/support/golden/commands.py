@@ -1,7 +1,5 @@
 """The script interpreter. `Scene.COMMANDS` lists the commands, and the README beside the scripts describes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, ClassVar

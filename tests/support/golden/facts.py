@@ -1,7 +1,5 @@
 """The node properties that a script can query by name."""
 
-from __future__ import annotations
-
 from support.golden import trace
 from support.golden.promises import durable
 from support.golden.stage import Stage

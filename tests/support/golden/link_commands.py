@@ -1,7 +1,5 @@
 """Commands that deliver, drop, duplicate or forge messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.golden import trace

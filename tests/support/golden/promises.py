@@ -5,8 +5,6 @@ acknowledgements are durable before they are sent, an entry is durable on a majo
 sees all previously acknowledged writes.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Mapping
 

@@ -3,8 +3,6 @@
 Comments and empty lines are preserved when the expected output is regenerated.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

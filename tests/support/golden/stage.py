@@ -4,8 +4,6 @@ Journals, state machines and consensus machines are the product's. After each st
 requested and, unless its disk is slow, its worker's jobs. The changes are written to the trace.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence

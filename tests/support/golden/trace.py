@@ -3,8 +3,6 @@
 For readability, it omits fields that no scenario depends on: digests, trim hints, ages and the state size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A private CA that issues client certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A private CA with a server and a client certificate, for test database servers."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds snapshot files without a cluster."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A textbook reference implementation of GF(256) and Shamir: logarithm tables over generator 3, byte by byte."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 EXP = [1] * 255

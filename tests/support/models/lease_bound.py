@@ -4,8 +4,6 @@ The bound is SLOT_S + TICK_S, plus the leader's write and the queue ahead of it 
 a leader could revoke leases counts.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

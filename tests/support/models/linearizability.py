@@ -5,8 +5,6 @@ last write. The search is that of Wing and Gong (1993) with Lowe's memoization: 
 matching read can always be taken immediately, so only writes branch.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Sequence

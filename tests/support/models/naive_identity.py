@@ -1,7 +1,5 @@
 """A reference model of `core/identity`, with dictionaries and linear searches."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import dataclass, field
 

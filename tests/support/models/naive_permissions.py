@@ -5,8 +5,6 @@ indexed, cached or compiled, so that bugs in the product's optimizations show. R
 classes. `naive_system.py` defines the routes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

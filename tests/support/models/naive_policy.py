@@ -4,8 +4,6 @@ It is written from Vault's documentation and the behavior of vault/acl.go. Every
 patterns become regular expressions, and priorities are compared pairwise.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Collection, Mapping, Sequence

@@ -3,8 +3,6 @@
 It is written from core/DESIGN.md and Vault's documentation. `naive_permissions.py` handles authorization.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial

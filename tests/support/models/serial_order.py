@@ -4,8 +4,6 @@ A seed generates a few setup requests and a few concurrent ones about the same o
 primary and its performance secondary, on virtual time. The oracle is a single node that runs them one at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence

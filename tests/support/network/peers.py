@@ -1,7 +1,5 @@
 """Peer networks on loopback with real certificates, and misbehaving clients and servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

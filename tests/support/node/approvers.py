@@ -1,7 +1,5 @@
 """Requesters and approvers, for tests of MFA and control groups."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.node.core_node import CoreNode

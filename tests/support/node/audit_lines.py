@@ -1,7 +1,5 @@
 """Decodes the lines that an audit device receives."""
 
-from __future__ import annotations
-
 import json
 
 from holdfast.core.audit import AuditEntry

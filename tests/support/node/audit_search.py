@@ -1,7 +1,5 @@
 """An in-process node with a real file audit device, for tests of audit search and access analysis."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A Core over a LocalConsensus with the real barrier, for tests of the request path and of engines."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

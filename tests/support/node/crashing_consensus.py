@@ -1,7 +1,5 @@
 """A LocalConsensus that can simulate a crash just before or after a proposal takes effect."""
 
-from __future__ import annotations
-
 from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Outcome

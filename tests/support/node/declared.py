@@ -4,8 +4,6 @@ Values contain SECRET, and names and paths contain NAME. Errors, logs and reprs 
 paths and parameter names in plaintext, so it may show only NAME.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import reprlib

@@ -1,7 +1,5 @@
 """A failover between two in-process cores, with the unsent changes that it leaves."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

@@ -3,8 +3,6 @@
 Calls between nodes stay in memory. Only consensus, TLS and the gRPC transport are left out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable

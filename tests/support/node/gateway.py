@@ -1,7 +1,5 @@
 """Serves a test's services through the real gateways on loopback. The Vault gateway also works without a socket."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """One connection of the HTTP server without a socket, so that a test controls every byte and every loop iteration."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import struct

@@ -1,7 +1,5 @@
 """A leader's background jobs, which run only when the test steps them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

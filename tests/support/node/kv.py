@@ -1,7 +1,5 @@
 """An in-memory node with `sys/kv`, whose snapshots are real files that are read as a node reads them."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Callable

@@ -6,8 +6,6 @@ apply, which exposes races between callers. Faults are injected by name. For tes
 follower.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import hashlib

@@ -4,18 +4,13 @@ A copy has two files, so that chunks cross a file boundary. `on_step` may raise 
 the home afterwards.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
-from typing import TypeVar
 
 from support.node.memory_store import MemoryStore
 
 from holdfast.proto.errors import Corruption, NoSpace
 from holdfast.storage.home import Files, Reception, digest_of_names
-
-_Held = TypeVar("_Held", bound="MemoryCopy | MemoryReception")
 
 
 class MemoryHome:
@@ -54,7 +49,7 @@ class MemoryHome:
         """See StateHome."""
         return self._opened(MemoryStaging(()))
 
-    def _opened(self, copy: _Held) -> _Held:
+    def _opened[Held: MemoryCopy | MemoryReception](self, copy: Held) -> Held:
         self._open.append(copy)
         return copy
 

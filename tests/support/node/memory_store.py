@@ -4,8 +4,6 @@
 atomic.
 """
 
-from __future__ import annotations
-
 import weakref
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
@@ -15,7 +13,7 @@ from pathlib import Path
 from holdfast.proto.errors import StorageFailed
 from holdfast.storage.store import check_key, check_write
 
-_Change = tuple[Sequence[tuple[bytes, bytes]], Sequence[bytes]]
+type _Change = tuple[Sequence[tuple[bytes, bytes]], Sequence[bytes]]
 
 
 class MemoryStore:

@@ -1,7 +1,5 @@
 """Shared helpers for seal tests: deterministic randomness, a fake clock, and a manager over in-memory consensus."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

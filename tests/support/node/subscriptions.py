@@ -1,7 +1,5 @@
 """Subscriptions to the events of an in-process node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,7 +1,5 @@
 """Shared helpers for tests of the transit engine."""
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets

@@ -1,7 +1,5 @@
 """The watches of an in-process node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

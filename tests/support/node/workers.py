@@ -1,7 +1,5 @@
 """Workers in one event loop: each has its own core, connected to a CoreNode by a real link."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

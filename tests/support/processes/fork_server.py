@@ -4,8 +4,6 @@ Imports are half the cost of a short-lived node, and the integration tests start
 prefix, another source tree or interpreter variables is started normally.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import importlib

@@ -1,7 +1,5 @@
 """One node on loopback, used only through its commands and its HTTP APIs."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -4,8 +4,6 @@ A side effect checks its deadline just before each step. The process is paused a
 rolled the side effect back, and then still performs that one step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Mapping

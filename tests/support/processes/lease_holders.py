@@ -1,7 +1,5 @@
 """Clients that obtain leases while nodes are killed, and a monitor that records periods without a leader."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -4,8 +4,6 @@ A pod gets its own network, PID and mount namespaces, a new IP address at each s
 user, volumes and probes of its specification. Its read-only root file system holds this checkout instead of an image.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import ctypes

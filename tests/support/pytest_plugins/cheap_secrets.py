@@ -4,8 +4,6 @@ Generating an RSA key takes up to a second, and few tests depend on it. The node
 processes and generate real ones.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Scales the number of Hypothesis examples: few in `make test`, many in `make test-all`."""
 
-from __future__ import annotations
-
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 

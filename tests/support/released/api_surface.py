@@ -6,8 +6,6 @@ Vault's routes come from the node's OpenAPI document, with every engine and auth
 Azure have no such document: their operations are probed, and their parameters are the vendors'.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Uses the state that `tests/released/data-f4381824.tar.gz` has in addition to the kinds in `released/state.py`."""
 
-from __future__ import annotations
-
 import base64
 import json
 import time

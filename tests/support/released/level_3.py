@@ -1,7 +1,5 @@
 """Uses the state that `tests/released/data-63e784e5.tar.gz` has in addition to the kinds in `released/level_2.py`."""
 
-from __future__ import annotations
-
 import csv
 import time
 from pathlib import Path

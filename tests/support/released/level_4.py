@@ -1,7 +1,5 @@
 """Uses the state that `tests/released/data-bb27d465.tar.gz` has in addition to the kinds in `released/level_3.py`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socketserver

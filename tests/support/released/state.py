@@ -1,7 +1,5 @@
 """Uses everything in `tests/released/data-facea219.tar.gz`. `facts` is what the release returned when it wrote it."""
 
-from __future__ import annotations
-
 import base64
 import time
 from datetime import UTC, datetime

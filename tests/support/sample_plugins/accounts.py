@@ -1,7 +1,5 @@
 """An engine whose credentials are accounts in an external system, for tests of side effects."""
 
-from __future__ import annotations
-
 import msgspec
 from support.node.crashing_consensus import Crash
 

@@ -1,7 +1,5 @@
 """Conformance samples for the transit engine."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import functools

@@ -1,7 +1,5 @@
 """A MySQL or MariaDB server with TLS on loopback, in a temporary folder."""
 
-from __future__ import annotations
-
 import getpass
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """MongoDB and Valkey servers on loopback, with and without TLS, behind one interface."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """A PostgreSQL server on loopback, in a temporary folder."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd

@@ -4,8 +4,6 @@
 `vault_transit.json`.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The simulation of `follower_writes.py` with distance between the nodes and with slow disks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager

@@ -4,8 +4,6 @@ Each secret's history must be linearizable, an acknowledged login must leave a v
 write nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 Each seed is one of `CASES`: a pair of impairments, an order of the node IDs, and the node that runs the last release.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

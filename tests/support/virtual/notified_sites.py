@@ -1,7 +1,5 @@
 """Subscriptions on the clusters of `simulated_sites`. Only the HTTPS exchange is replaced, by an `Inbox`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """A login as `ada` to each built-in auth method, on `simulated_sites`. Only the provider is replaced."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """RaftNodes in one event loop, connected by links that deliver in the next loop iteration."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping

@@ -1,12 +1,10 @@
 """A single Raft machine whose peers, clock and disk the test controls."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
@@ -33,8 +31,6 @@ from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.raft.transport import LinksTransport
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
-
-M = TypeVar("M")
 
 HISTORY = History(b"h" * 16, FOUNDING_INDEX, committed=True)
 
@@ -212,13 +208,13 @@ class SingleMachine:
         self.receive(peer, message, history)
         self.tick()
 
-    def take(self, kind: type[M], peer: str | None = None) -> list[M]:
+    def take[M](self, kind: type[M], peer: str | None = None) -> list[M]:
         """Remove and return the sent messages of one type, optionally only those to one peer."""
         taken = [m for to, m in self.links.sent if isinstance(m, kind) and peer in (None, to)]
         self.links.sent = [(to, m) for to, m in self.links.sent if not (isinstance(m, kind) and peer in (None, to))]
         return taken
 
-    def only(self, kind: type[M], peer: str) -> M:
+    def only[M](self, kind: type[M], peer: str) -> M:
         """The one message of this kind sent to a peer."""
         taken = self.take(kind, peer)
         assert len(taken) == 1, (kind, peer, taken)

@@ -1,7 +1,5 @@
 """One seeded run of a simulated cluster: clients, faults and final checks (tests/simulation/DESIGN.md)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.virtual.raft_world import CLOCK_SPREAD, Process, Violation, World

@@ -4,8 +4,6 @@ Consensus machines, journals and state machines are the product's. Only time, li
 simulated. All randomness comes from one seeded generator, so a seed replays exactly.
 """
 
-from __future__ import annotations
-
 import enum
 import heapq
 import random

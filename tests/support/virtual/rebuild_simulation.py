@@ -3,8 +3,6 @@
 Several clusters then share node IDs and certificates. The checks tell them apart by the logs' digest chains alone.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

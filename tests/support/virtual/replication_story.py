@@ -4,8 +4,6 @@ Acknowledged writes are checked against the stored state. Only sockets, disks an
 driver, the feed, copies, epochs and promotion are production code.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Complete one-node clusters on virtual time, for scripted tests. The parts are those of the replication simulation."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """A worker of a simulated node: the product's request path and supervisor, over a link in memory that can be paused."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import random

@@ -3,8 +3,6 @@
 After each fault, every node must serve again without an operator, unless it was running and reached no majority.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

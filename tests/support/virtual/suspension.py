@@ -1,7 +1,5 @@
 """Simulates a system suspend: CLOCK_BOOTTIME advances while CLOCK_MONOTONIC does not."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -4,8 +4,6 @@ Code in it must wait only for the loop: no threads except through `run_in_execut
 both ends in the loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time
@@ -13,13 +11,11 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import wait
 from contextlib import AbstractContextManager
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from holdfast.cluster.raft import node
 from holdfast.cluster.raft.outbox import Job, OnJobDone
-
-T = TypeVar("T")
 
 
 class _Skipping(selectors.SelectSelector):
@@ -45,7 +41,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return 1000.0 + self._skipping.skipped_s
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
         """Block the loop during a job, or deadlines would pass. The default executor's jobs run in the loop itself."""
         if executor is not None:
             job = executor.submit(func, *args)

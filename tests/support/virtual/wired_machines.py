@@ -1,7 +1,5 @@
 """Raft machines that exchange greetings and messages without delay, loss or threads, in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import permutations
 

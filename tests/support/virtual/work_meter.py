@@ -1,7 +1,5 @@
 """Counts the storage steps and authorizations of a simulated node, by task and by subject."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from bisect import bisect_left

@@ -4,8 +4,6 @@ A paused worker holds an evaluated batch and gets more requests, while its token
 key is rotated, the leader changes or its node is sealed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Watch events invalidate the client cache, and unchanged entries are not refetched."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import queue

@@ -1,7 +1,5 @@
 """The engines' import paths, in the cases that a snapshot of a healthy Vault does not have."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

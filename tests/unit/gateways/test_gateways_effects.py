@@ -1,7 +1,5 @@
 """Each restriction on an effect's canonical path holds through the Vault, gRPC, AWS and Azure gateways."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A large body is parsed only for a caller with a valid token, and what others send leaves small audit entries."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Data with many values is never parsed, encoded or hashed on the event loop, and is returned as it was written."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`kv delete`, `kv undelete` and `kv destroy` with -recursive: each previews, and then applies what it showed."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -18,7 +16,7 @@ from holdfast.client.cli.output.formats import timestamp
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
-_Details = dict[str, Any]
+type _Details = dict[str, Any]
 
 _VERSIONS_PER_REQUEST = 1000
 

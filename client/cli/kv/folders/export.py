@@ -1,7 +1,5 @@
 """`holdfast kv export`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,13 +1,11 @@
 """A KV folder: finding and reading its secrets, and working on several of them at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.app import App
@@ -25,7 +23,6 @@ from holdfast.proto.errors import NotFound, PermissionDenied
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
-T = TypeVar("T")
 
 BATCH_SIZE = 8
 """How many secrets are processed at once, and so how many values are in memory."""
@@ -36,7 +33,7 @@ _PAGE_SIZE = 1000
 class _FolderClient(QuietClient):
     """Raises PermissionDenied for a request that a control group holds, whose response would look like an empty one."""
 
-    def _execute(self, call: Call[T]) -> T:
+    def _execute[T](self, call: Call[T]) -> T:
         response = super()._execute(call)
         if isinstance(response, LogicalResponse) and response.wrap_info is not None:
             raise PermissionDenied("this request requires approval: use a command for a single secret or folder")

@@ -1,7 +1,5 @@
 """`holdfast kv import`. It reads the document twice, to compare and to write, and keeps only digests in between."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

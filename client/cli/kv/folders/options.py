@@ -1,7 +1,5 @@
 """The flags with which `kv delete`, `kv undelete` and `kv destroy` work on a folder."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The preview, the confirmation and the outcome of a command for a whole folder."""
 
-from __future__ import annotations
-
 import enum
 import signal
 from collections.abc import Callable, Iterator

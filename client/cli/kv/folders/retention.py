@@ -1,7 +1,5 @@
 """Predicts the versions that a write drops because of `max_versions`. A test compares it with the engine."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Any
 

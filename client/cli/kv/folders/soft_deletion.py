@@ -4,8 +4,6 @@ Only delete/ can name the previewed version, but it bypasses the rules on data/.
 be sent there, if the token has `delete` on the data/ path of a folder above it, but not on its own.
 """
 
-from __future__ import annotations
-
 import uuid
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Sends requests through Vault's HTTP API, as applications do. Some defaults differ from those of gRPC."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Uses each transit and TOTP key, and repeats the computation with the key in the snapshot."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 from collections.abc import Iterator, Mapping

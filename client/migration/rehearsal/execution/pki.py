@@ -1,7 +1,5 @@
 """Has each PKI role sign a certificate, and each issuer a CRL."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Repeats a logged request with the same parameter names. The log hides their values, so samples replace them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

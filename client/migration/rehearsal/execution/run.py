@@ -1,7 +1,5 @@
 """Finds the roles and keys in the snapshot, uses each one, and records the outcomes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress

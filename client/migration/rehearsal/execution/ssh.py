@@ -1,7 +1,5 @@
 """Has each SSH role issue a certificate or a one-time password."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping
 from typing import Any

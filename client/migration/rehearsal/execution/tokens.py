@@ -1,7 +1,5 @@
 """Obtains a token from each AppRole role, userpass user, token role and identity token role."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """What the use of one role or key needs: its mount, Vault's lifetimes, and a way to send requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

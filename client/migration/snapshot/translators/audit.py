@@ -3,8 +3,6 @@
 This runs first, so that the rest of the import is audited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration import rules

@@ -3,8 +3,6 @@
 An entry is imported even if the cluster cannot run it, so that its mounts keep their data until the file is installed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 

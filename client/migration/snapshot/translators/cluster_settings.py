@@ -1,7 +1,5 @@
 """Imports the settings of the whole cluster: autopilot, UI headers, activation flags and client counting."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.fields import Fields

@@ -1,7 +1,5 @@
 """Imports the CORS configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.scope import Scope, Step

@@ -5,8 +5,6 @@ requirement or the policies that deny access. An entity that cannot be carried o
 If even that fails, or a group or the MFA settings fail, the namespace's auth methods and login tokens are withheld.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Declares the source's own bookkeeping irrelevant: its keys, nodes, version history and usage counters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from holdfast.client.migration.snapshot.scope import Scope, Step

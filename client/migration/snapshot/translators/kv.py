@@ -11,8 +11,6 @@ Version 2 stores protobuf messages under the mount's `backend_aware_uuid`:
 The other fields count metadata updates, or are OpenBao's. None of them restricts access.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from typing import Any, NamedTuple

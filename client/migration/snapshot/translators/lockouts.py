@@ -1,7 +1,5 @@
 """Users who are locked out after failed logins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Login MFA: methods, enforcements, and the TOTP secrets of entities. The scope is the identity mount."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

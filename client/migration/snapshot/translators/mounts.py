@@ -1,7 +1,5 @@
 """Creates the source's secrets engines and auth methods, with their UUIDs, accessors and tuning."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Creates OpenBao's namespaces with their IDs, in which their tokens end, and locks the namespaces that were locked."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 

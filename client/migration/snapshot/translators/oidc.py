@@ -3,8 +3,6 @@
 The scope is the identity mount. An object that fails also fails those that refer to it, so nothing becomes more open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Carries the mounts of binary plug-ins. Their storage, and their data in leases and tokens, are copied unchanged."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator, Mapping
 from typing import Any

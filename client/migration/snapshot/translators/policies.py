@@ -1,7 +1,5 @@
 """Imports ACL policies, including `default`, and password policies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported

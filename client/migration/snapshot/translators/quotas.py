@@ -4,8 +4,6 @@ This runs before the mounts are created, so that a mount whose quota cannot be i
 not apply rate limits until the import is complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 A token's record has its policies and its parent. Its expiration and the details of its login are in its lease.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import itertools

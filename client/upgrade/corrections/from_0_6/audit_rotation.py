@@ -1,7 +1,5 @@
 """Corrections of audit log rotation."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

@@ -1,7 +1,5 @@
 """Corrections of the PKI engine's revocations, chains and URLs, and of the CRLs that logins fetch."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

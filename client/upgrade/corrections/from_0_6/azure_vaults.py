@@ -1,7 +1,5 @@
 """Corrections of the Azure Key Vault API and of `holdfast azure-vault`."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

@@ -1,7 +1,5 @@
 """Corrections of Vault Proxy's cache and of the agent."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

@@ -1,7 +1,5 @@
 """Corrections concerning the cluster's own keys."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

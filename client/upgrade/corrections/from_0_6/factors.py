@@ -1,7 +1,5 @@
 """Corrections of MFA and control groups."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

@@ -1,7 +1,5 @@
 """Corrections of the OIDC provider's issuer and login page."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.checks import Findings
 from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 from holdfast.client.upgrade.survey import Survey

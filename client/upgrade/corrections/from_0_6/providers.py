@@ -1,7 +1,5 @@
 """Corrections of what cloud logins and engines take from their providers."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.checks import Findings, roles
 from holdfast.client.upgrade.corrections.declaration import Correction
 from holdfast.client.upgrade.survey import Survey

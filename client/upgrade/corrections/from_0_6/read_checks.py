@@ -1,7 +1,5 @@
 """Corrections of watches, the SDK's cache, and the rules for events and filtered lists."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

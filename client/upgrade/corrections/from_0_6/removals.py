@@ -1,7 +1,5 @@
 """Corrections of what engines remove in external systems."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.checks import mounts
 from holdfast.client.upgrade.corrections.declaration import Correction
 

@@ -1,7 +1,5 @@
 """Corrections that keep the outputs of transit, transform, TOTP and identity tokens usable."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.checks import Findings
 from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 from holdfast.client.upgrade.survey import Survey

@@ -1,7 +1,5 @@
 """Corrections of automatic sealing and of the comparison of settings."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

@@ -1,7 +1,5 @@
 """Corrections of declared seals and stored unseal keys."""
 
-from __future__ import annotations
-
 from holdfast.client.local_errors import LocalError
 from holdfast.client.upgrade.checks import Findings
 from holdfast.client.upgrade.corrections.declaration import Correction

@@ -1,7 +1,5 @@
 """Corrections of external groups, local auth mounts, quotas and network rules."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.checks import Findings
 from holdfast.client.upgrade.corrections.declaration import Correction
 from holdfast.client.upgrade.survey import Survey

@@ -1,7 +1,5 @@
 """Corrections of the transit engine."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Corrections of responses that Vault's clients with static types cannot decode."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 
 CORRECTIONS = (

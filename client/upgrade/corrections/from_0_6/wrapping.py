@@ -1,7 +1,5 @@
 """Corrections of response wrapping."""
 
-from __future__ import annotations
-
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (

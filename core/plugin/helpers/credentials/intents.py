@@ -7,8 +7,6 @@ only if it carries that ID. A cluster that was never restored stores nothing her
 intent/<hash of the record's path>   the restore ID under which the record's last change began
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable
 

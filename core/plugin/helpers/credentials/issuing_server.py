@@ -1,7 +1,5 @@
 """Remembers in a lease which server has its credential, because any other server would not find it either."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Any

@@ -7,8 +7,6 @@ key whose secret nobody has. Nothing tells it from another client's key, so it i
 retired-key/root   the previous key, below feature level 6 (`_Retired`)
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -3,8 +3,6 @@
 managed/<hash of the account>   the path of the managing record
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from holdfast.core.plugin.bad_records import BadRecord

@@ -4,8 +4,6 @@ Plug-ins use them only in Vault mode, and only for a cloud's default endpoints: 
 node's token to any writer of a mount's configuration. These functions block. Metadata services bypass the proxy.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ rejected (`core/mounts/vault_parameters.py`), as in Vault's free edition. The ty
 enable nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any
 

@@ -4,13 +4,11 @@ The new password is stored (`next_password`) before it is set, so the next leade
 A password that a restore brought back is never set (`intents.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 import msgspec
 import structlog
@@ -76,15 +74,11 @@ class Rotated(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, password=password, rotated=now, next_password="", tries=0, problem="")
 
 
-R_contra = TypeVar("R_contra", contravariant=True)
-S_contra = TypeVar("S_contra", contravariant=True)
-
-
-class SetsPassword(Protocol[R_contra, S_contra]):
+class SetsPassword[R, S](Protocol):
     """A function that sets an account's password in the external system. It must be idempotent."""
 
     async def __call__(
-        self, system: S_contra, role: R_contra, password: str, until: Deadline, /, *, again: datetime | None
+        self, system: S, role: R, password: str, until: Deadline, /, *, again: datetime | None
     ) -> str | None: ...
 
 

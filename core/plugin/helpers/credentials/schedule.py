@@ -1,7 +1,5 @@
 """Computes when a password is next due for rotation."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Protocol
 

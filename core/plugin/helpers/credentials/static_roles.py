@@ -1,7 +1,5 @@
 """Static roles: existing external accounts whose passwords an engine rotates on a schedule or on demand."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Mapping
 from datetime import UTC, datetime

@@ -6,8 +6,6 @@ Loops and functions such as `replace` and `base64` multiply the length of a valu
 length of all intermediate values are limited in proportion to the template.
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Splits and joins encoded ASN.1 values without interpreting them. Each value includes its tag, which has one byte."""
 
-from __future__ import annotations
-
 from cryptography import x509
 from cryptography.hazmat import asn1
 

@@ -6,8 +6,6 @@ The key is derived from the keyring and the mount's UUID, so a snapshot or a sec
 it too. It is also stored, because the keyring changes, and because earlier releases use only a stored key.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from typing import Protocol

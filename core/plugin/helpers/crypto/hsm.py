@@ -8,8 +8,6 @@ stores the key removes the mark, so objects orphaned by a crash are destroyed. D
 write, which works even while the HSM is unavailable.
 """
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 import structlog

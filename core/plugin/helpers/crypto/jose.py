@@ -5,8 +5,6 @@ transit engine's names. Private keys are PKCS #8 and public keys are SubjectPubl
 operations through `compute`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Most versions have no attributes, and can be used for any operation at any time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """HMAC-SHA-256 for many short messages under one key."""
 
-from __future__ import annotations
-
 import hashlib
 from importlib import import_module
 from typing import Any

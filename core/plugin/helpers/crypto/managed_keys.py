@@ -3,8 +3,6 @@
 Each function takes the mount's own view, which identifies the mount. Any other view has no grants.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from holdfast.core.mounts.scope import Scope, locate_mount

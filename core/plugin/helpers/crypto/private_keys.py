@@ -5,8 +5,6 @@ heartbeats. It is skipped, and `checked` replaces it. Call these functions throu
 milliseconds.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Any

@@ -1,8 +1,6 @@
 """Signs certificates and CSRs with remote private keys, such as keys in an HSM, which the library cannot
 use directly."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One way to sign certificates, CSRs, CRLs and OCSP responses, wherever the private key is."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Gives an engine's handlers the node's HSM, so that any of them can sign with a managed key."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable, Mapping
 from functools import cache, partial
 from typing import Any

@@ -2,8 +2,6 @@
 https://github.com/google/google-authenticator/wiki/Key-Uri-Format.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hmac

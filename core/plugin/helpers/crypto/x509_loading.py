@@ -4,8 +4,6 @@ Such input gives a wrapper, which has the fields of the normalized copy, but enc
 bytes. The library's own functions reject a wrapper with TypeError. The loaders raise what the library's do.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Matches names against X.509 name constraints as Vault does, for issuance and for logins."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.parse import urlsplit
 

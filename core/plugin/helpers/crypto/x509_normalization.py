@@ -3,8 +3,6 @@
 The result keeps the original signature, which no longer matches. Every function raises ValueError for malformed input.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime

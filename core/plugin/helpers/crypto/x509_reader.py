@@ -4,8 +4,6 @@ A parsed object is only for reading fields, because it may be a normalized copy.
 original bytes, which every function here takes. Each raises ValueError for input that it cannot read.
 """
 
-from __future__ import annotations
-
 import functools
 import warnings
 from collections.abc import Callable

@@ -6,8 +6,6 @@ file is part of the chart and uses only the standard library, so that it works w
 Arguments: the StatefulSet's name, and the directory with the service account's credentials.
 """
 
-from __future__ import annotations
-
 import enum
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Runs a plan twice, with wrong clocks and with correct ones, and compares what is left and what still runs."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import dataclass, field, replace

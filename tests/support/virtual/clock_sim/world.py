@@ -1,7 +1,5 @@
 """One cluster of whole nodes, with objects that a wrong clock could destroy and schedules that it could stall."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Replicating clusters with real keys: every node has a seal and a key manager. One event loop, virtual time."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from typing import Any

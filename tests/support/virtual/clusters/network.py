@@ -1,7 +1,5 @@
 """The links between clusters, which a test can cut or make lossy."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Clusters of real consensus modules that replicate to one another, in one event loop, over links that can be cut."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import random

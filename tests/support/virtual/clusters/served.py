@@ -1,7 +1,5 @@
 """A keyed cluster with a real core, for tests of replication that need mounts, namespaces and engines."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

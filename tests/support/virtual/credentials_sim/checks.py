@@ -1,7 +1,5 @@
 """Compares the model and the clusters' reports with the logins that the servers accept."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 

@@ -1,7 +1,5 @@
 """Lets nodes on virtual time call real servers. The clock stops during a call, so a seed can be replayed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """Outages of the servers, crashes of the nodes, requests that race, and the failover."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 

@@ -1,7 +1,5 @@
 """What the clients have been told about mounts and credentials."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Both share `holdfast.proto`, so an error crosses the simulated network as it would a real one.
 """
 
-from __future__ import annotations
-
 import atexit
 import importlib
 import re

@@ -1,7 +1,5 @@
 """Snapshots of the primary, their restore, and the repair that follows it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Runs one seed: takes random steps, lets everything settle, and disables all mounts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack

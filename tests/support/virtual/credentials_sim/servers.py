@@ -1,7 +1,5 @@
 """PostgreSQL, Valkey and OpenLDAP behind one interface. A server keeps its port and its users when it is killed."""
 
-from __future__ import annotations
-
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Iterator

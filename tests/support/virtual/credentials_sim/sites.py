@@ -1,7 +1,5 @@
 """A simulated cluster as its clients see it, whichever nodes currently serve it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What clients and operators do with mounts and credentials."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from support.virtual.credentials_sim import checks

@@ -1,7 +1,5 @@
 """Upgrades from the last release and downgrades to it, a node at a time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

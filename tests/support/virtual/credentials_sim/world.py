@@ -1,11 +1,9 @@
 """A primary, its DR secondary and its performance secondary, and the actions that all steps share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from support.virtual.credentials_sim import releases
 from support.virtual.credentials_sim.environment import Link
@@ -17,8 +15,6 @@ from support.virtual.replication_sim.world import BaseWorld, NotApplicable, desc
 
 from holdfast.core.request import Response
 from holdfast.proto.errors import HoldfastError, NotFound
-
-T = TypeVar("T")
 
 NAMESPACES = ("", "team/")
 TTL_S = (40, 86_400, 86_400)
@@ -69,7 +65,7 @@ class World(BaseWorld):
         for site in (self.primary, self.secondary):
             site.vault_api = vault_mode
 
-    def choose(self, candidates: Iterable[T]) -> T:
+    def choose[T](self, candidates: Iterable[T]) -> T:
         if not (choices := list(candidates)):
             raise NotApplicable
         return self.rng.choice(choices)

@@ -1,7 +1,5 @@
 """SSH issuers, users, secret IDs and tokens in the ledger, and rotations of the data key, which rewrite them all."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

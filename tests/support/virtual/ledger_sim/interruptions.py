@@ -1,7 +1,5 @@
 """Interrupts the commands of a runbook, which the operator then repeats."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress

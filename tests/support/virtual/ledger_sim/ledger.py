@@ -1,7 +1,5 @@
 """Everything that clients have received, and whether it works."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager

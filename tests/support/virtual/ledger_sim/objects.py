@@ -1,7 +1,5 @@
 """Secrets, identities and policies that both sides of a failover may change, and what a client sees of them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from abc import ABC, abstractmethod

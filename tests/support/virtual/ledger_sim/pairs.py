@@ -1,7 +1,5 @@
 """Pairs of changes to the same objects on both sides of a failover, and what must hold after `unsent apply`."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The runbooks of a restore and a failover, in a random order."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

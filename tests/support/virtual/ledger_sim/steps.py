@@ -1,7 +1,5 @@
 """What clients and operators do between the runbooks."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

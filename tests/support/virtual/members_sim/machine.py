@@ -1,7 +1,5 @@
 """A node's machine, whose disk can be saved as an image, restored, wiped, and recovered from a lost quorum."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Callable, Sequence

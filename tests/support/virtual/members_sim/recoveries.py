@@ -1,7 +1,5 @@
 """The steps that recover one node from a lost quorum, while the others are stopped, paused or merely cut off."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The steps that grow and shrink the cluster, and that restart or pause its members."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The step that restores a node from an earlier image of its disk."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs one seed: a single node grows, and then takes random steps. See tests/simulation/DESIGN.md."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from support.virtual.members_sim import recoveries, resizing, restores

@@ -1,7 +1,5 @@
 """Connections in memory below the product's `PeerNetwork`, whose sessions, admission and redialling are real."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import itertools

@@ -1,7 +1,5 @@
 """The machines, the membership that the operator has chosen, and the checks that all steps share."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence

@@ -4,8 +4,6 @@ A result is flattened into facts: one for each value, with the names that lead t
 if it does not occur in every repetition of the same serial run. Everything else must be equal.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Suspends a transaction after one of its storage reads, in whichever process it runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractContextManager

@@ -3,8 +3,6 @@
 The lists come from the router. No background job runs, so an object that has ended is still stored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An area for each built-in secrets engine and auth method, made of its conformance samples."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """One race: a request or a background job, the write that interrupts it, and the serial orders of the two."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """One seed: an area, a place, and a number of races drawn from the area's script."""
 
-from __future__ import annotations
-
 import copy
 import socket
 import time

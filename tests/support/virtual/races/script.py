@@ -1,7 +1,5 @@
 """Runs an area's script once, to collect the states and the requests from which races are drawn."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple

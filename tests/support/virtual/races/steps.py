@@ -1,7 +1,5 @@
 """The sample requests from which races are generated."""
 
-from __future__ import annotations
-
 import enum
 import json
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The areas of the system mounts: `sys/`, tokens, identity and the cubbyhole."""
 
-from __future__ import annotations
-
 import base64
 from urllib.parse import parse_qs, urlsplit
 

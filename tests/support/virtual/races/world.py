@@ -1,7 +1,5 @@
 """The nodes of one seed. Their records, their wall clock and the external system can be reset to an earlier state."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import enum

@@ -1,7 +1,5 @@
 """Gives an object of every kind each history, and compares what works before and after a command."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The objects of each mount type. A type that is missing here fails `test_recovery_judge.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """An object in a mount, and the requests that create, use, rewrite and remove it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Compares clusters with the model and with each other."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from support.virtual.replication_sim.cluster import Cluster

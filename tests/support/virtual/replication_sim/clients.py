@@ -1,7 +1,5 @@
 """The steps of clients: secrets, mounts, namespaces, tokens and logins."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any

@@ -3,15 +3,13 @@
 A copy of this module runs the last release (`credentials_sim/releases.py`), so it imports only what that release has.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import random
 import shutil
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
@@ -31,8 +29,6 @@ from holdfast.engines.database.drivers import Connections
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Fatal, OutcomeUnknown, ShareRejected, Unavailable
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings
-
-T = TypeVar("T")
 
 TIMEOUT_S = 2.0
 _UNIX_TIME_S = 1_800_000_000.0
@@ -109,7 +105,7 @@ class Cluster:
 
     # The process
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run work in the node's process: a crash cancels it."""
         context = contextvars.Context()
         context.run(CLUSTER_NAME.set, self.name)
@@ -223,7 +219,7 @@ class Cluster:
 
     # Requests
 
-    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run work in the node and return its result. Raises OutcomeUnknown if the node crashes first."""
         task = self.spawn(work)
         try:

@@ -1,7 +1,5 @@
 """The model of an external database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 

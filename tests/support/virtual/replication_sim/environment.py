@@ -1,7 +1,5 @@
 """The process-wide setup of one run: an event loop on virtual time, shortened retention periods, and the trace."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect

@@ -1,7 +1,5 @@
 """Crashes and partitions: as steps of their own, and in the middle of other steps."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """What the clusters may contain. Each primary epoch has a history, which is a sequence of states of all secrets."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

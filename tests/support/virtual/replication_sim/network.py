@@ -1,7 +1,5 @@
 """The links between the simulated clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import random

@@ -1,7 +1,5 @@
 """The steps of operators that concern keys, snapshots, filters and fencing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Repairs everything with the documented commands, and checks that the clusters converge and that nothing is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Runs one seed: sets up the clusters, takes random steps, and recovers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Runs one seed of a scenario on virtual time, and turns what went wrong into a result."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections import Counter

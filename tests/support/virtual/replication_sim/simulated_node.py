@@ -3,8 +3,6 @@
 A copy of this module runs the last release (`credentials_sim/releases.py`), so it imports only what that release has.
 """
 
-from __future__ import annotations
-
 import atexit
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """The steps of operators that change roles: promotion, demotion, revocation and activation."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Callable

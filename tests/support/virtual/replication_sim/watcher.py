@@ -1,7 +1,5 @@
 """A client that caches one secret and relies on a watch, as the SDK's cache does."""
 
-from __future__ import annotations
-
 import asyncio
 
 from support.virtual.replication_sim.clients import put

@@ -1,7 +1,5 @@
 """The four clusters, the model, and the basic actions that all steps share."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -3,8 +3,6 @@
 They are asserted at every fault, to detect unbounded growth.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

@@ -4,8 +4,6 @@ acknowledgement, and accurate reports of quorum contact.
 The checks read the disks directly, because a node's own view of durability is under test.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Mapping, Sequence

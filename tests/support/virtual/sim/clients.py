@@ -3,8 +3,6 @@
 The product's client (`client/retry.py`) decides on retries under the same request ID. `history` checks the result.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ be more recent than that. Network delay is excused, because a receiver cannot me
 socket buffer is not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from holdfast.cluster.raft.quorum import reached_by_majority

@@ -1,7 +1,5 @@
 """A simulated disk: one worker whose syncs can be slow, hang, or fail permanently."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ To add a fault: write a method here, name it in `_FAULTS` with its weight, and n
 `tests/simulation/test_raft_simulation.py`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Callable

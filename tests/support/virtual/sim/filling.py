@@ -4,8 +4,6 @@ The product's disk space check must keep a reserve free, because a node with a f
 rejected, the client deletes data, and the cluster must then accept writes again without intervention.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from support.virtual.raft_world import Queue, World

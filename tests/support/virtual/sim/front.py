@@ -3,8 +3,6 @@
 The keys are only a flag. The simulation tests when the node seals and which responses it returns meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

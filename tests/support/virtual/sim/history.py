@@ -1,7 +1,5 @@
 """The final check of a simulation run: client responses, the committed log and the nodes' states must agree."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

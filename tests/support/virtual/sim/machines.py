@@ -3,8 +3,6 @@
 They can be suspended, and the product's clock counts that time (`common/clock.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

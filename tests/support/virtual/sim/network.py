@@ -4,8 +4,6 @@ It is harsher than `cluster.peer`, which preserves order within a session and dr
 Consensus must be safe without either guarantee.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Emulates the votes and responses of the Raft machine in commit 4d218e3, to simulate rolling upgrades."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs many seeds, sums their event counts, and checks that every expected event occurred."""
 
-from __future__ import annotations
-
 import gc
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """A simulation's trace: recent events for failure reports, event counts, and a hash to compare runs of one seed."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter, deque
 from collections.abc import Callable

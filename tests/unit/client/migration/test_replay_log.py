@@ -1,7 +1,5 @@
 """Reading Vault's audit logs for a replay, without a cluster: formats, damage, pairing, the cache and changes."""
 
-from __future__ import annotations
-
 import bz2
 import copy
 import gzip

@@ -1,7 +1,5 @@
 """Unsent changes are listed by their API paths and re-applied, with the real core and engines."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`sys/access-analysis` and `sys/policy-validate`, checked against what the node really allows."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The scanner finds in generated log files what parsing every line finds, and reads only what it needs."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """`sys/audit-search` on a node with a real file device: filters, pages, counts, namespaces and coverage."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`sys/import/dry-run/`: its decisions equal those of real requests, and it changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import itertools

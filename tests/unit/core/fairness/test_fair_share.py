@@ -1,7 +1,5 @@
 """The fair queue, and the semaphore around it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """A node starts no more logins while consensus lags behind those that it has started."""
 
-from __future__ import annotations
-
 import pytest
 from support.node.core_node import CoreNode
 

@@ -1,7 +1,5 @@
 """Requests share a node's slots, and `sys/capacity` names their tenants."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Import phases: which requests are served, and which work waits for activation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Namespace resolution and storage prefixes."""
 
-from __future__ import annotations
-
 import pytest
 
 from holdfast.core.mounts.scope import ROOT, Scope

@@ -1,7 +1,5 @@
 """Namespaces: isolation, access from ancestors, locking and deletion."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from typing import Any

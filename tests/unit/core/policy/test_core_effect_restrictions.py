@@ -1,7 +1,5 @@
 """Restrictions that second routes, subrequests, lists and other spellings must not bypass, and their audit entries."""
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise, product
 from typing import Any

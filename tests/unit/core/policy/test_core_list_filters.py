@@ -1,7 +1,5 @@
 """`list_scan_response_keys_filter_path`: its syntax, and the routes that `test_filtered_lists.py` does not generate."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Any

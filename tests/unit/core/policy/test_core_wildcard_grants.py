@@ -1,7 +1,5 @@
 """A wildcard grants a route that Vault lacks only together with Vault's route for the same effect."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from collections.abc import Iterator

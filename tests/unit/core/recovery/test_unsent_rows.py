@@ -1,7 +1,5 @@
 """The detailed list of unsent changes: one row is one object, which can be read, previewed and forced alone."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any

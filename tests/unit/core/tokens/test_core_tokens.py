@@ -4,7 +4,6 @@ import asyncio
 import secrets
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TypeVar
 
 import msgspec
 import pytest
@@ -17,8 +16,6 @@ from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import Corruption, PermissionDenied, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
 
 NOW = datetime(2027, 1, 15, 8, tzinfo=UTC)
 
@@ -34,7 +31,7 @@ class Store:
         self.reads.append(path)
         return self.records.get(path)
 
-    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+    async def parsed[T](self, path: str, parse: Callable[[bytes | None], T]) -> T:
         return parse(await self.get(path))
 
     def put(self, path: str, value: bytes) -> None:

@@ -1,7 +1,5 @@
 """A subscriber gets every event that it may see and has selected, or learns that some may be missing."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """A watch ends exactly when a fresh read is denied, and is authorized again only when one of its inputs changes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """Restrictions that are added while a watch is open or a decision is cached, on the leader and on a follower."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

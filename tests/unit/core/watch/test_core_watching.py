@@ -1,7 +1,5 @@
 """A watch reports exactly the changes that the caller may read, for as long as it is authorized."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """`sys/kv/restore`, from version history and from snapshots."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from typing import Any

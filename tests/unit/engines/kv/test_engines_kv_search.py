@@ -1,7 +1,5 @@
 """Search in the names and custom metadata of KV secrets."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

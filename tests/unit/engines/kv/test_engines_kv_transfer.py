@@ -1,7 +1,5 @@
 """`sys/kv/copy` and `sys/kv/move`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """AppRole: roles with their role IDs, and secret IDs, of which Vault stores only an HMAC."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Iterator

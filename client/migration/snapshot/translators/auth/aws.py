@@ -1,7 +1,5 @@
 """AWS: the configuration, the lists that guard EC2 logins, and the roles with their IDs and resolved principals."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from functools import partial

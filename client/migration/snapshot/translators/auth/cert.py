@@ -1,7 +1,5 @@
 """TLS certificates: CRLs, of which Vault stores only the serial numbers, the configuration and the roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.fields import Fields

@@ -4,8 +4,6 @@ A translator sends whatever restricts all logins first, such as CRLs, and whatev
 prerequisite fails, the translator stops, so the method stays mounted but accepts no login.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ A lost mapping could be the one with a policy that denies access. The configurat
 is therefore sent only after all mappings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from holdfast.client.migration.snapshot.errors import Unsupported

@@ -1,7 +1,5 @@
 """Google Cloud: the configuration with its service account key, and the roles with their IDs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.errors import Unsupported

@@ -1,7 +1,5 @@
 """JWT and OIDC: the configuration with its client secret, and the roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.fields import Fields

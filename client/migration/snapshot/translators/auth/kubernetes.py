@@ -1,7 +1,5 @@
 """Kubernetes: the configuration with its reviewer token, and the roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.fields import Fields

@@ -1,7 +1,5 @@
 """Links a token to the login that issued it: the role or user that it depends on, and what a renewal needs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from functools import cached_property

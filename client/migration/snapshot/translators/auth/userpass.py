@@ -1,7 +1,5 @@
 """Userpass: users with their bcrypt password hashes."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Translators for the secrets engines other than KV, and for their leases."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holdfast.client.migration.snapshot.scope import Translator

@@ -1,7 +1,5 @@
 """Translates the AWS secrets engine: its credentials, dynamic roles, and static roles with their access keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Translates the database engine: connections with their current passwords, dynamic roles and static roles."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Translates the GCP secrets engine: its credentials, rolesets, static accounts and impersonated accounts."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterator, Mapping

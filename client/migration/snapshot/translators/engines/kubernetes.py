@@ -1,7 +1,5 @@
 """Translates the Kubernetes secrets engine: its connection and roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Translates the LDAP secrets engine: the connection, dynamic and static roles, and libraries with their check-outs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any

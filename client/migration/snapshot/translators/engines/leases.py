@@ -1,7 +1,5 @@
 """Translates the leases of dynamic secrets. This stage must follow the secrets engines and the tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Translates the JSON records that correspond to one request each, such as a configuration or a role."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ CRLs and their counters are not imported. Holdfast builds CRLs on demand and num
 numbers above 2^62, while Vault counts from 1.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterator, Mapping

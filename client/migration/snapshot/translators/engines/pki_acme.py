@@ -3,8 +3,6 @@
 Orders are not imported: a client whose order disappears creates a new one.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Converts a stored PKI role. Vault upgrades old roles when it reads them, so a snapshot can hold any past layout."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds

@@ -1,7 +1,5 @@
 """Translates the RabbitMQ engine: its connection, lease configuration and roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

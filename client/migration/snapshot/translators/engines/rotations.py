@@ -3,8 +3,6 @@
 Vault logs a new password before it sets it. An entry that remains may therefore hold the password that is in effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Translates the SSH engine: the CA, the roles, and the one-time passwords, which are imported with their leases."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Translates the TOTP engine's keys. Vault remembers used codes only in memory, so there are none to import."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

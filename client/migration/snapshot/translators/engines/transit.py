@@ -1,7 +1,5 @@
 """Translates the transit engine: each key with all its versions, in the format of a transit backup."""
 
-from __future__ import annotations
-
 import base64
 import secrets
 from collections.abc import Iterator, Mapping

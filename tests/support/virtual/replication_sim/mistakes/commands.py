@@ -1,7 +1,5 @@
 """Builds the operator's commands. The random steps and the recovery procedure share them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import BytesIO
 from typing import Any

@@ -1,7 +1,5 @@
 """Sends the operator's commands, with credentials that it generates from the unseal keys when it needs them."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections.abc import AsyncIterator, Mapping, Sequence

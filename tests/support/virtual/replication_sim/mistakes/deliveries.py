@@ -1,7 +1,5 @@
 """The ways in which a command reaches its cluster: once, twice, late, interrupted, racing, or with an invalid token."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Draws a command for a cluster. Its arguments are often wrong or outdated, and the cluster may be in any state."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 

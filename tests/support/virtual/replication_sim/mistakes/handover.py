@@ -1,7 +1,5 @@
 """A primary of three nodes loses its leader while that hands a rotated root key to the others."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

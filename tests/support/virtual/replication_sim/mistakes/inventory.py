@@ -1,7 +1,5 @@
 """Finds the writes that each cluster has on its disk. It knows every data key, so it also reads sealed clusters."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The model: the set of acknowledged writes, and the losses that do not count against the product."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from support.virtual.replication_sim.environment import Violation

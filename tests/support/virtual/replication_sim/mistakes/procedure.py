@@ -1,7 +1,5 @@
 """The documented way from any state to one serving primary. It starts with nothing but the unseal keys."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Set as AbstractSet
 from typing import Any

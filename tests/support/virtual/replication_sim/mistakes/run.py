@@ -1,7 +1,5 @@
 """Runs one seed: sets up three clusters, lets the operator and the world do anything, and recovers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 

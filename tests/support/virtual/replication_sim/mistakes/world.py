@@ -1,7 +1,5 @@
 """The three clusters, what the operator has in hand, and how each command changes the model."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`unsent apply` merges secrets, settings, identities and network rules as whole objects."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
