@@ -82,7 +82,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     needs: the API that the matched path must declare in `PathSpec.serves`. Set by gateways whose messages target one
         engine type; empty for generic requests. On Vault's API, one of `mounts/read_forms.py`.
     mfa: MFA credentials, each `METHOD:CODE`.
-    lenient: the request came through Vault's HTTP API. Implies `ignore_unknown`, and selects that API's defaults.
+    vault_api: the request came through Vault's HTTP API. Implies `ignore_unknown`, and selects that API's defaults.
     ignore_unknown: ignore undeclared parameters with a warning instead of rejecting them.
     as_stored: the gateway accepts a `StoredJson` in a read response. It must accept a decoded object too.
     certificates: the client's TLS certificate chain as PEM, leaf first. Outside auth method paths, only the leaf, for
@@ -107,7 +107,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     timeout_s: float = 30.0
     wrap_ttl_s: int = 0
     needs: str = ""
-    lenient: bool = False
+    vault_api: bool = False
     ignore_unknown: bool = False
     as_stored: bool = False
     mfa: tuple[str, ...] = ()
@@ -297,7 +297,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     refusal: an error to return after the handler's writes are committed, e.g. after counting a wrong code. The rest of
         the response is then ignored. The error is PermissionDenied, or FailedPrecondition if `status` is set.
     raw: replaces `data`. It is a separate field so that stored user data can never be mistaken for a raw body.
-    mount_type: the type of the serving mount, which Vault clients expect. Set for lenient requests.
+    mount_type: the type of the serving mount, which Vault clients expect. Set for requests of Vault's API.
     derived: a cache, supplied by an engine that will return the same response again. The core and the gateways store
         derived values in it, such as audit hashes, but never the data.
     stored_data: replaces `data` if that is a stored object with many values. Only with `HandlerContext.as_stored`.

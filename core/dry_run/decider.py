@@ -212,7 +212,7 @@ def _to_request(question: Mapping[str, Any]) -> Request:
         remote_address=address and (f"[{address}]:0" if ":" in address else f"{address}:0"),
         wrap_ttl_s=question["wrap_ttl_s"],
         needs=read_forms.form_of(operation, route, has_slash=question["path"].endswith("/"), is_head=is_head),
-        lenient=True,
+        vault_api=True,
     )
 
 

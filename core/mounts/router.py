@@ -205,7 +205,7 @@ class Router:
         declared = operation.fields
         if request.operation is Operation.PATCH:
             request = msgspec.structs.replace(request, data=mark_cleared_maps(request.data, declared))
-        if vault_mode and request.lenient:
+        if vault_mode and request.vault_api:
             declared = operation.vault_fields or declared
             request = _with_nulls_replaced(request, declared, found)
         data, ignored = parse_parameters(request, declared, found.endpoint, free_form=operation.free_form)
@@ -330,7 +330,7 @@ def parse_parameters(
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return a request's parsed parameters and the names of the ignored ones. Raises InvalidArgument."""
     data, ignored = request.data, tuple[str, ...]()
-    if (request.lenient or request.ignore_unknown) and not free_form:
+    if (request.vault_api or request.ignore_unknown) and not free_form:
         data, ignored = declared_only(data, declared, endpoint, path=request.path)
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 

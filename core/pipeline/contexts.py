@@ -77,8 +77,8 @@ class Contexts:
             scope=scope,
             remote_address=request.remote_address,
             as_stored=request.as_stored,
-            sorted_lists=request.lenient,
-            vault_api=request.lenient,
+            sorted_lists=request.vault_api,
+            vault_api=request.vault_api,
             vault_mode=target.vault_mode,
             certificates=() if mount and mount.kind is Kind.SECRET else request.certificates,  # for auth methods
             compute=partial(memo.compute, request.path),

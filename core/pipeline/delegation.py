@@ -79,7 +79,7 @@ class CallerDelegate:
             needs="",
             wrap_ttl_s=0,
             as_stored=False,
-            lenient=False,
+            vault_api=False,
             ignore_unknown=False,
         )
         call = Call(request, parent.deadline, parent.trail.another(request), CallKind.DELEGATED)

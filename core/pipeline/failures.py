@@ -17,5 +17,5 @@ def attribute_to_mount(error: HoldfastError, admitted: Admitted) -> None:
 def attribute_to_route(error: HoldfastError, target: Target) -> None:
     """Mark the rejection of a request's parameters, which precedes its handler."""
     mount = None if isinstance(target.match, HoldfastError) else target.match.mount
-    if mount and target.vault_mode and target.call.request.lenient and isinstance(error, InvalidArgument):
+    if mount and target.vault_mode and target.call.request.vault_api and isinstance(error, InvalidArgument):
         error.details[FAILED_IN] = mount.type

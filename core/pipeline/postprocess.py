@@ -115,7 +115,7 @@ def add_lenient_fields(call: Call, response: Response) -> Response:
 
     A response from another node already has both.
     """
-    if not (call.request.lenient or call.request.ignore_unknown) or call.route is None or response.mount_type:
+    if not (call.request.vault_api or call.request.ignore_unknown) or call.route is None or response.mount_type:
         return response
     warnings = *response.warnings, *ignored_parameters_warning(() if response.used_undeclared else call.route.ignored)
     return msgspec.structs.replace(response, mount_type=call.route.mount_type, warnings=warnings)

@@ -66,7 +66,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
     within: str
     data: bytes
     needs: str
-    lenient: bool
+    vault_api: bool = msgspec.field(name="lenient")
     token: str
     namespace: str
     entity_id: str
@@ -99,7 +99,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
             namespace=self.within,
             data=json_codec.loads(self.data),
             needs=self.needs,
-            lenient=self.lenient,
+            vault_api=self.vault_api,
             ignore_unknown=self.ignore_unknown,
             has_final_slash=False,
             token="",
@@ -198,7 +198,7 @@ async def defer(
         within=request.namespace,
         data=json_codec.dumps(request.data).encode(errors="surrogatepass"),
         needs="",
-        lenient=request.lenient,
+        vault_api=request.vault_api,
         ignore_unknown=request.ignore_unknown,
         token=token.hash,
         namespace=token.scope.path,

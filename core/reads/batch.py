@@ -172,6 +172,6 @@ class BatchReader:
                 )
                 audit.add(read.index, context.broker, lines)
             responses[read.index] = response
-            if request.lenient or request.ignore_unknown:
+            if request.vault_api or request.ignore_unknown:
                 responses[read.index] = msgspec.structs.replace(response, mount_type=read.route.mount_type)
         return responses

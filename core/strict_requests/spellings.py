@@ -79,7 +79,7 @@ def find_doubt(
     endpoint = found.endpoint
     if request.has_final_slash:
         # Holdfast's own clients use gRPC, and nothing may stop their revocations.
-        is_rejectable = request.lenient or "revoke" not in endpoint.pattern
+        is_rejectable = request.vault_api or "revoke" not in endpoint.pattern
         if endpoint in _PREFIX_REVOCATIONS:
             problem = "the prefix ends in a slash, which selects everything in that folder"
             advice = "add the missing name, or remove the slash to revoke the whole folder"

@@ -66,13 +66,13 @@ def request_of(
     data: dict[str, Any] | None = None,
     *,
     needs: str = "",
-    lenient: bool = False,
+    vault_api: bool = False,
     as_stored: bool = False,
 ) -> Request:
     """Build the core request for a call.
 
     needs: the engine API that the path must serve; empty for any.
-    lenient: the request came through Vault's HTTP API, so unknown parameters are ignored with a warning.
+    vault_api: the request came through Vault's HTTP API, so unknown parameters are ignored with a warning.
     as_stored: the response may contain undecoded JSON (`StoredJson`).
     """
     return Request(
@@ -91,7 +91,7 @@ def request_of(
         headers=AUDITED_HEADERS.get(),
         plugin_headers=PLUGIN_HEADERS.get(),
         needs=needs,
-        lenient=lenient,
+        vault_api=vault_api,
         as_stored=as_stored,
         certificates=call.certificates if "auth/" in path else call.certificates[:1],  # only logins need the chain
     )

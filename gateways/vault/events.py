@@ -40,7 +40,7 @@ class EventStreams:
 
     async def serve(self, parsed: VaultRequest, socket: WebSocket, call: Call) -> None:
         """Send events. Return when the client leaves. Raises the error that rejects or ends the subscription."""
-        request = request_of(call, Operation.READ, parsed.path, parsed.data, needs=EVENT_STREAM, lenient=True)
+        request = request_of(call, Operation.READ, parsed.path, parsed.data, needs=EVENT_STREAM, vault_api=True)
         async with self.watches.subscribe(request, heartbeat_s=PING_S) as watch:
             await socket.accept()
             responder = asyncio.create_task(socket.respond_until_closed())

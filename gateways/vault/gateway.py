@@ -228,7 +228,7 @@ class VaultGateway:
         reads = parsed.operation is Operation.READ
         parsed, call = with_wrapping_token(parsed, call)
         request = request_of(
-            call, parsed.operation, parsed.path, parsed.data, needs=parsed.read_form, lenient=True, as_stored=reads
+            call, parsed.operation, parsed.path, parsed.data, needs=parsed.read_form, vault_api=True, as_stored=reads
         )
         if parsed.has_final_slash:
             request = msgspec.structs.replace(request, has_final_slash=True)

@@ -27,7 +27,9 @@ async def stream_log(
     """Send log lines until the client disconnects or a read fails. Only the first read's error is raised."""
 
     async def read(after: int | None) -> Mapping[str, Any]:
-        response = await handle(request_of(call, Operation.READ, MONITOR_PATH, {**query, "after": after}, lenient=True))
+        response = await handle(
+            request_of(call, Operation.READ, MONITOR_PATH, {**query, "after": after}, vault_api=True)
+        )
         if response.data is None:  # a policy requires approval
             raise PermissionDenied("the log cannot be streamed while a policy requires approval for sys/monitor")
         return response.data

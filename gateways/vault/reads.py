@@ -29,7 +29,7 @@ def _parse(scope: Scope, body: bytes, call_id: str) -> Request | None:
     if headers.get("authorization", "bearer ")[:7].lower() != "bearer ":
         return None  # other credentials become parameters
     call = call_from((scope, headers), call_id)
-    return request_of(call, Operation.READ, scope["path"].removeprefix(PREFIX), lenient=True, as_stored=True)
+    return request_of(call, Operation.READ, scope["path"].removeprefix(PREFIX), vault_api=True, as_stored=True)
 
 
 def _encode(request: Request, response: Response) -> Reply:

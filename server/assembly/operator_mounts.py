@@ -252,4 +252,4 @@ def _observation_mounts(base: BaseParts, leader: LeaderParts, members: MemberPar
 
 
 async def _is_like_vault(later: Later, ctx: ActionContext) -> bool:
-    return ctx.request.lenient and await later.requests.core.inspector.is_vault_mode()
+    return ctx.request.vault_api and await later.requests.core.inspector.is_vault_mode()

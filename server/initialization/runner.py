@@ -119,7 +119,7 @@ class RequestRunner:
             request_id=request_id if evaluated.operation.writes else None,
             remote_address="127.0.0.1:0",
             timeout_s=TIMEOUT_S,
-            lenient=True,
+            vault_api=True,
         )
 
     def _obstacle(self, declared: DeclaredRequest, error: HoldfastError) -> Obstacle:

@@ -57,7 +57,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     wrap_ttl_s: int = 0
     namespace: str = ""
     needs: str = ""
-    lenient: bool = False
+    vault_api: bool = msgspec.field(default=False, name="lenient")
     ignore_unknown: bool = False
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()

@@ -177,7 +177,7 @@ class Snapshot:
     async def _handle(
         self, scope: Scope, operation: Operation, path: str, data: Mapping[str, Any], prefix: str = ""
     ) -> dict[str, Any] | None:
-        request = Request(operation=operation, path=path, data=dict(data), lenient=True)
+        request = Request(operation=operation, path=path, data=dict(data), vault_api=True)
         route = self._router.route(await self.mounts(scope), request, scope)
         view = self.transaction().view(prefix) if prefix else view_of(self.transaction(), route)
         response = await route.spec.handler(self._context(scope, operation, route), view)

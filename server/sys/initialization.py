@@ -65,7 +65,7 @@ async def initialize_cluster(
 
     wrap_new_key: given if the configuration declares a seal. The cluster is then left unsealed.
     """
-    data, vault_api = ctx.data, ctx.request.lenient
+    data, vault_api = ctx.data, ctx.request.vault_api
     recovery = bool(data["recovery_shares"] or data["recovery_threshold"] or data["recovery_pgp_keys"])
     if recovery and data["pgp_keys"]:
         raise InvalidArgument(

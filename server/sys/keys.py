@@ -412,7 +412,7 @@ class KeyPaths:
         transaction = Transaction(self._consensus, self._seal.barrier)
         is_import = (await import_state(transaction)).phase is Phase.IMPORTING  # it sends Vault's values over gRPC
         like_vault = await self._like_vault(ctx) or (is_import and await is_vault_mode(transaction))
-        if not (ctx.request.lenient or like_vault) and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
+        if not (ctx.request.vault_api or like_vault) and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
             raise InvalidArgument(f"max_operations must be at most {ENCRYPTIONS_PER_TERM_MAX}", field="max_operations")
         policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
         policy = msgspec.structs.replace(policy, **changes)
@@ -429,7 +429,7 @@ class KeyPaths:
             yield Finding("config", _ROTATION_DISABLED.problem, _ROTATION_DISABLED.remedy, insecure.is_forbidden())
 
     async def _like_vault(self, ctx: ActionContext) -> bool:
-        return ctx.request.lenient and await is_vault_mode(Transaction(self._consensus, self._seal.barrier))
+        return ctx.request.vault_api and await is_vault_mode(Transaction(self._consensus, self._seal.barrier))
 
     # --- seal and leadership changes
 

@@ -532,7 +532,7 @@ class ReplicationPaths:
             return response
         warnings = await self._promoter.progress_warnings(mode, drill=is_drill)
         if not is_async:
-            raise self._promoter.unfinished(warnings, vault_api=ctx.request.lenient)
+            raise self._promoter.unfinished(warnings, vault_api=ctx.request.vault_api)
         return Response(data=self._status_of(mode), warnings=warnings)
 
     async def _cancel_promotion(self, ctx: ActionContext) -> Response:

@@ -96,6 +96,6 @@ class TokenCeremony:
             self._generated()
         encoded = encode_token(status.encoded, vault_api=like_vault)
         response = generate_root_response(msgspec.structs.replace(status, encoded=encoded))
-        if ctx.request.lenient:  # Vault's last response still describes the attempt
+        if ctx.request.vault_api:  # Vault's last response still describes the attempt
             return Response(data={**(response.data or {}), "started": True, "nonce": ctx.data["nonce"]})
         return response

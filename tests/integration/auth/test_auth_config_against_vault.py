@@ -116,7 +116,7 @@ async def test_login_requests_and_responses_match_vault(vault: hvac.Client) -> N
             method, f"{vault.url}/v1/auth/{path}", headers={"X-Vault-Token": vault.token}, json=data, timeout=30
         )
         said = (json.loads(theirs.text or "{}") or {}).get("data") or {}
-        request = node.request(OPERATIONS[method], f"auth/{path}", data, lenient=True)
+        request = node.request(OPERATIONS[method], f"auth/{path}", data, vault_api=True)
         try:
             ours, refused = (await node.core.handle(request)).data or {}, ""
         except HoldfastError as error:

@@ -64,8 +64,8 @@ MORE: list[dict[str, Any]] = (
     + [
         *[{"remote_address": "192.0.2.1:1"}] * 3,
         {"wrap_ttl_s": 60},
-        {"lenient": True},
-        {"lenient": True, "as_stored": True},
+        {"vault_api": True},
+        {"vault_api": True, "as_stored": True},
     ]
 )
 NETWORK = {"path": "secret/data/b", "cidrs": ["10.0.0.0/24"], "mode": "enforced"}

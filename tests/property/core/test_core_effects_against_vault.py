@@ -209,7 +209,7 @@ class World:
         achieved = {}
         for probe in IN_HOLDFAST:
             try:
-                response = await self.node.ask(*probe.request.split(), probe.data, token=self.token, lenient=True)
+                response = await self.node.ask(*probe.request.split(), probe.data, token=self.token, vault_api=True)
             except HoldfastError:
                 continue
             changes = {effect for effect, fact in (await self._observe()).items() if fact != self.initial[effect]}

@@ -181,7 +181,7 @@ async def test_detailed_cursor_is_never_a_hidden_name(seed: int, monkeypatch: py
 
     async def page(after: str, size: int = 5) -> tuple[list[str], str]:
         query = {"details": True, "recursive": True, "after": after, "limit": size}
-        data = await case.node.ask("list", "secret/metadata", query, token=case.token, lenient=False)
+        data = await case.node.ask("list", "secret/metadata", query, token=case.token, vault_api=False)
         assert data["next"] in {*known, *data["keys"]}
         return data["keys"], data["next"]
 

@@ -191,9 +191,9 @@ class CoreNode:
     def request(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Request:
         """Build a request, by default with the root token."""
         more.setdefault("token", self.token)
-        more.setdefault("lenient", modes.is_vault_mode())
+        more.setdefault("vault_api", modes.is_vault_mode())
         if (api := modes.current_api()) is not None:
-            more["lenient"] = api == "vault"
+            more["vault_api"] = api == "vault"
         return Request(operation=Operation(operation), path=path, data=data or {}, **more)
 
     async def respond(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:

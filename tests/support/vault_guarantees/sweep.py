@@ -128,7 +128,7 @@ class Sweep:
             return body
         if probe.api != "aws":
             try:
-                return await self.node.ask(*probe[1:], token=token, lenient=probe.api == "vault")
+                return await self.node.ask(*probe[1:], token=token, vault_api=probe.api == "vault")
             except HoldfastError as error:
                 return error
         assert aws is not None

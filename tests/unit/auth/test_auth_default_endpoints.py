@@ -59,7 +59,7 @@ async def mounted(method: Any, writes: dict[str, dict[str, Any]]) -> CoreNode:
 
 async def fails_to_connect(node: CoreNode, **login: str) -> None:
     with pytest.raises(Unavailable):
-        await node.ask("update", "auth/cloud/login", login, token="", lenient=False)
+        await node.ask("update", "auth/cloud/login", login, token="", vault_api=False)
 
 
 async def test_github_default_endpoint(hosts: list[str]) -> None:

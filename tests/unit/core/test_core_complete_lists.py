@@ -80,7 +80,7 @@ async def test_no_declared_list_stops_at_a_full_page(monkeypatch: pytest.MonkeyP
             unfinished.clear()
             listed.clear()
             with contextlib.suppress(NotFound):  # the names have no records
-                await node.ask("list", path, lenient=vault_api)
+                await node.ask("list", path, vault_api=vault_api)
             truncated += [path] if unfinished else []
             checked += bool(listed)
     assert not truncated
@@ -130,7 +130,7 @@ async def test_pages_add_up_to_the_complete_list(kind: str, vault_api: bool) -> 
     async def page(**paging: Any) -> list[str]:
         data = parameters | paging
         try:
-            response = await node.core.handle(node.request("list", path, data, lenient=vault_api))
+            response = await node.core.handle(node.request("list", path, data, vault_api=vault_api))
         except NotFound:
             return []
         if vault_api:
@@ -162,7 +162,7 @@ async def test_a_page_of_entity_names_ignores_case_and_reads_only_its_own_record
     for name in created:
         await node.ask("update", f"identity/entity/name/{name}")
     with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
-        page = await node.ask("list", "identity/entity/name", {"after": created[9], "limit": 3}, lenient=True)
+        page = await node.ask("list", "identity/entity/name", {"after": created[9], "limit": 3}, vault_api=True)
     assert page["keys"] == created[10:13]
     assert get.call_count < len(created)
 
@@ -173,9 +173,9 @@ async def test_a_page_of_certificates_comes_from_the_cached_folder(monkeypatch: 
     await node.ask("update", "sys/mounts/pki", {"type": "pki"})
     for _ in range(6):
         await node.ask("update", "pki/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
-    serials = sorted((await node.ask("list", "pki/certs", lenient=True))["keys"])
+    serials = sorted((await node.ask("list", "pki/certs", vault_api=True))["keys"])
     with patch.object(node.consensus, "children", side_effect=AssertionError("the folder was scanned")):
-        page = await node.ask("list", "pki/certs", {"after": serials[1], "limit": 2}, lenient=True)
+        page = await node.ask("list", "pki/certs", {"after": serials[1], "limit": 2}, vault_api=True)
     assert page["keys"] == serials[2:4]
 
 

@@ -45,9 +45,11 @@ async def test_token_pages_skip_ended_tokens() -> None:
     assert after_ended == [key for key in keys if key not in first[: first.index(ended)]]
 
 
-@pytest.mark.parametrize("lenient", [False, True])
+@pytest.mark.parametrize("vault_api", [False, True])
 @pytest.mark.parametrize("examined_max", [1, overdue.EXAMINED_MAX])
-async def test_kv_pages_skip_overdue_secrets(lenient: bool, examined_max: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_kv_pages_skip_overdue_secrets(
+    vault_api: bool, examined_max: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(overdue, "EXAMINED_MAX", examined_max)
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/config", {"recovery_window": WEEK_S})
@@ -56,12 +58,12 @@ async def test_kv_pages_skip_overdue_secrets(lenient: bool, examined_max: int, m
     for name in ("b", "mixed/a", "only/in/a"):
         await node.ask("delete", f"secret/metadata/{name}")
     with spy(overdue, "decode_secret") as decoded:
-        assert len((await node.ask("list", "secret/metadata", lenient=lenient))["keys"]) == 7
+        assert len((await node.ask("list", "secret/metadata", vault_api=vault_api))["keys"]) == 7
     assert not decoded.called, "no purge is due, so the list reads no secret"
     node.time += WEEK_S
-    keys = [key for page in await read_pages(node, "secret/metadata", lenient=lenient) for key in page]
+    keys = [key for page in await read_pages(node, "secret/metadata", vault_api=vault_api) for key in page]
     assert sorted(keys) == ["a", "c", "d", "e", "mixed/"]
-    recursive = await node.ask("list", "secret/metadata/mixed", {"recursive": True}, lenient=lenient)
+    recursive = await node.ask("list", "secret/metadata/mixed", {"recursive": True}, vault_api=vault_api)
     assert recursive["keys"] == ["b"]
     with pytest.raises(NotFound):
-        await node.ask("list", "secret/metadata/only", lenient=lenient)
+        await node.ask("list", "secret/metadata/only", vault_api=vault_api)

@@ -79,7 +79,7 @@ async def test_a_token_sees_the_mounts_that_its_policies_reach(rule: str, seen: 
 async def test_kv_mount_tells_clients_its_version(options: dict[str, str], version: str, vault_api: bool) -> None:
     node, _ = await node_with()
     await node.ask("update", "sys/mounts/cards", {"type": "kv", "options": options})
-    mount = await node.ask("read", "sys/internal/ui/mounts/cards/a", lenient=vault_api)
+    mount = await node.ask("read", "sys/internal/ui/mounts/cards/a", vault_api=vault_api)
     assert mount["options"] == {"version": version}
 
 

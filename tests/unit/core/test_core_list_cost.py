@@ -54,7 +54,7 @@ def count_reads(node: CoreNode, monkeypatch: pytest.MonkeyPatch) -> Counter[str]
 
 
 async def vault_list(node: CoreNode, **data: Any) -> list[str]:
-    return list((await node.ask("list", "secret/metadata/", data, lenient=True))["keys"])
+    return list((await node.ask("list", "secret/metadata/", data, vault_api=True))["keys"])
 
 
 async def aws_list(node: CoreNode, **members: Any) -> dict[str, Any]:

@@ -90,9 +90,9 @@ async def test_sealing_a_namespace_is_rejected(operation: str, action: str) -> N
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/namespaces/team")
     with pytest.raises(Unimplemented):
-        await node.ask(operation, f"sys/namespaces/team/{action}", lenient=True)
+        await node.ask(operation, f"sys/namespaces/team/{action}", vault_api=True)
     with pytest.raises(InvalidArgument):
-        await node.ask("update", "sys/namespaces/other", {"seal": 'seal "shamir" {}'}, lenient=True)
+        await node.ask("update", "sys/namespaces/other", {"seal": 'seal "shamir" {}'}, vault_api=True)
     assert (await node.ask("list", "sys/namespaces", {"recursive": True}))["keys"] == ["team/"]
 
 

@@ -77,7 +77,7 @@ async def test_policy_with_short_path_causes_a_warning(tmp_path: Path) -> None:
         for name, problem, warning in zip(short, result["problems"], written.warnings, strict=True):
             assert f'"secret/data/{name}"' in problem["message"]
             assert warning == f"line {problem['line']}: {problem['message']}"
-        from_vault_client = node.request("update", "sys/policies/acl/a", {"policy": text}, lenient=True)
+        from_vault_client = node.request("update", "sys/policies/acl/a", {"policy": text}, vault_api=True)
         assert not (await node.core.handle(from_vault_client)).warnings
 
 

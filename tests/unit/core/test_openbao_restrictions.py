@@ -25,5 +25,5 @@ async def test_restriction_is_rejected_and_its_neutral_value_is_accepted(path, d
         await node.ask("update", f"sys/{mount}", {})
     (name,) = restriction
     with pytest.raises(InvalidArgument, match=f"does not support {name}"):
-        await node.ask("update", path, data | restriction, lenient=True)
-    await node.ask("update", path, data | {name: neutral}, lenient=True)
+        await node.ask("update", path, data | restriction, vault_api=True)
+    await node.ask("update", path, data | {name: neutral}, vault_api=True)

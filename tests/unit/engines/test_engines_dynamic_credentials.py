@@ -330,7 +330,7 @@ async def test_write_during_gcp_key_creation_is_preserved() -> None:
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/config", {"credentials": other}))
     with pytest.raises(FailedPrecondition, match="changed during the rotation"):
         await rig.ask("update", "gcp/config/rotate-root")
-    assert (await rig.ask("read", "gcp/config", lenient=False))["service_account_email"].startswith("other@")
+    assert (await rig.ask("read", "gcp/config", vault_api=False))["service_account_email"].startswith("other@")
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/static-account/app", {"token_scopes": "a"}))
     with pytest.raises(FailedPrecondition, match="changed concurrently"):
         await rig.ask("update", "gcp/static-account/app/rotate-key")
@@ -471,9 +471,9 @@ async def test_a_kubernetes_token_does_not_outlive_a_maximum_ttl(path: str, para
 
 async def test_gcp_settings_that_are_written_before_the_credentials_are_retained() -> None:
     rig = await mounted_node(GcpEngine(FakeGoogle(), one_key), {"config": {"ttl": "1h"}})
-    assert (await rig.ask("read", "gcp/config", lenient=False))["service_account_email"] == ""
+    assert (await rig.ask("read", "gcp/config", vault_api=False))["service_account_email"] == ""
     await rig.ask("update", "gcp/config", {"credentials": credentials()})
-    config = await rig.ask("read", "gcp/config", lenient=False)
+    config = await rig.ask("read", "gcp/config", vault_api=False)
     assert (config["ttl"], bool(config["service_account_email"])) == (3600, True)
 
 
@@ -492,4 +492,4 @@ async def test_kubernetes_role_accepts_json_indented_with_tabs() -> None:
 async def test_successful_kubernetes_check_has_a_result() -> None:
     config = {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "token"}
     rig = await mounted_node(KubernetesEngine(FakeCluster()), {"config": config})
-    assert await rig.ask("read", "kubernetes/check", lenient=False) == {"can_create_tokens": True}
+    assert await rig.ask("read", "kubernetes/check", vault_api=False) == {"can_create_tokens": True}

@@ -27,7 +27,7 @@ class VaultClient:
         self.node = node
 
     async def send(self, operation: str, path: str, /, **data: Any) -> Any:
-        return await self.node.core.handle(self.node.request(operation, path, data, lenient=True))
+        return await self.node.core.handle(self.node.request(operation, path, data, vault_api=True))
 
     async def write(self, path: str, /, **data: Any) -> Any:
         return (await self.send("update", path, **data)).data

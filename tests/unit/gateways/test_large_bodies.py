@@ -251,7 +251,7 @@ async def test_data_with_many_values_is_checked_hashed_and_idempotent_like_any_o
     with pytest.raises(InvalidArgument, match="used for a different request"):
         await node.ask("update", "secret/data/a", {"data": {"b": [1] * 5000}}, request_id=request_id(1))
     with pytest.raises(InvalidArgument, match="NaN"):
-        await node.ask("update", "secret/data/a", {**data, "ignored": float("nan")}, lenient=True)
+        await node.ask("update", "secret/data/a", {**data, "ignored": float("nan")}, vault_api=True)
     hasher = await Transaction(node.consensus, node.barrier).parsed(KEY_PATH, Hasher.load)
     assert json.loads(device.lines[0])["request"]["data"] == hasher.scrub(data)
 

@@ -59,7 +59,7 @@ class Site:
             await node.unseal()
 
     async def request(self, operation: str, path: str, data: dict[str, Any] | None = None, token: str = "") -> Response:
-        options = {"token": token or self.root_token, "timeout_s": _TIMEOUT_S, "lenient": self.vault_api}
+        options = {"token": token or self.root_token, "timeout_s": _TIMEOUT_S, "vault_api": self.vault_api}
         response = await self._rng.choice(self.nodes).request(operation, path, data, **options)
         if response.refusal:
             raise FailedPrecondition(response.refusal)

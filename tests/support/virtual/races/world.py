@@ -140,7 +140,7 @@ class World(BaseWorld):
 
     async def enable_vault_mode(self) -> None:
         await self._configure(write("sys/config/vault-mode", enabled=True), self.primary)
-        self._options["lenient"] = True
+        self._options["vault_api"] = True
 
     async def enter_namespace(self) -> None:
         await self._configure(write(f"sys/namespaces/{NAMESPACE}"), self.primary)

@@ -417,7 +417,7 @@ async def test_invalid_role_is_rejected_by_field_and_changes_nothing(data: Any, 
     before = await node.ask("read", "auth/approle/role/web")
     for name in ("web", "new"):
         with pytest.raises(InvalidArgument) as refusal:
-            await node.ask("update", f"auth/approle/role/{name}", data, lenient=False)
+            await node.ask("update", f"auth/approle/role/{name}", data, vault_api=False)
         assert refusal.value.field == field
     assert await node.ask("read", "auth/approle/role/web") == before
     assert (await node.ask("list", "auth/approle/role"))["keys"] == ["web"]

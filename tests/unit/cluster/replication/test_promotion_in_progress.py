@@ -213,7 +213,7 @@ def test_long_promotion_succeeds_only_once_the_cluster_is_a_primary(vault_api: b
         await follow_with_fence(paris, london, 30)
         data = {"dr_operation_token": await paris.operation_token()}
         with pytest.raises(error, match="not a primary yet") as raised:
-            await paris.cluster.request("update", PROMOTE, data, lenient=vault_api)
+            await paris.cluster.request("update", PROMOTE, data, vault_api=vault_api)
         assert (await paris.status())["promotion"]["state"] == "waiting"
         advised_s = int(raised.value.message.partition("Repeat the request in ")[2].split()[0])
         hinted_s = raised.value.retry_after_ms / 1000

@@ -246,7 +246,7 @@ async def test_prefix_covers_the_leases_of_a_mount_that_was_moved_and_disabled()
 async def revoke_prefix(cluster: ServedCluster, prefix: str, *answering: ServedCluster) -> Response:
     cluster.other_clusters = cluster.replication.source.lease_queries
     path = f"sys/leases/revoke-prefix/{prefix}"
-    request = asyncio.create_task(cluster.respond("update", path, lenient=True, timeout_s=30))
+    request = asyncio.create_task(cluster.respond("update", path, vault_api=True, timeout_s=30))
     while not request.done():
         for other in answering:
             await other.replication.source.lease_queries.answer(
@@ -340,7 +340,7 @@ async def test_local_revocation_by_prefix_judges_only_its_own_cluster() -> None:
         for cluster, users_left in ((primary, 1), (secondary, 0)):
             cluster.other_clusters = cluster.replication.source.lease_queries
             data = {"sync": True, "local": True}
-            response = await cluster.respond("update", "sys/leases/revoke-prefix/db", data, lenient=True)
+            response = await cluster.respond("update", "sys/leases/revoke-prefix/db", data, vault_api=True)
             assert engine.users == users_left
             assert not response.status
 

@@ -96,7 +96,7 @@ async def test_numbers_in_secrets_stay_hashed(tmp_path: Path) -> None:
         wrapped = await node.core.handle(node.request("read", path, wrap_ttl_s=60))
         assert wrapped.wrap_info is not None
         await node.ask("update", "sys/wrapping/unwrap", {"token": wrapped.wrap_info["token"]})
-    await node.attempt("update", "secret/data/a", {"data": {}, "undeclared": PIN}, lenient=True)
+    await node.attempt("update", "secret/data/a", {"data": {}, "undeclared": PIN}, vault_api=True)
     await node.devices.close()
     assert f":{PIN}" not in (tmp_path / "main").read_text()
 

@@ -118,7 +118,7 @@ async def test_request_that_its_handler_denies_is_never_predicted_as_allowed(
         await node.ask("update", f"{namespace}cubby/data/a", {"data": {"key": "value"}})
         predicted, _ = await verdict(node, operation, path, policies=["app"], token_namespace="", data=hashed)
         try:
-            await node.ask(operation, path, data, token=token, lenient=True)
+            await node.ask(operation, path, data, token=token, vault_api=True)
             real = "allowed"
         except PermissionDenied:
             real = "denied"
@@ -255,7 +255,7 @@ async def test_decisions_equal_those_of_real_requests() -> None:
             stored, _ = await verdict(node, operation, path, accessor=auth["accessor"], **request)
             assumed, _ = await verdict(node, operation, path, policies=auth["policies"], **request)
             try:
-                await node.ask(operation, path, token=auth["client_token"], lenient=True, **request)
+                await node.ask(operation, path, token=auth["client_token"], vault_api=True, **request)
                 real = "allowed"
             except PermissionDenied, Unauthenticated:
                 real = "denied"

@@ -13,18 +13,18 @@ async def test_grpc_reports_the_other_case(kind: str, vault_mode: bool) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", f"identity/{kind}/name/Admins")
     path = f"identity/{kind}/name/admins"
-    (deleted,) = (await node.respond("delete", path, lenient=False)).warnings
+    (deleted,) = (await node.respond("delete", path, vault_api=False)).warnings
     assert deleted.startswith(f'the {kind} "Admins" remains')
-    found = await node.respond("update", f"identity/lookup/{kind}", {"name": "admins"}, lenient=False)
+    found = await node.respond("update", f"identity/lookup/{kind}", {"name": "admins"}, vault_api=False)
     assert found.data is None
     assert '"Admins"' in found.warnings[0]
     with pytest.raises(NotFound):
-        await node.ask("read", path, lenient=False)
+        await node.ask("read", path, vault_api=False)
     with pytest.raises(AlreadyExists):
-        await node.ask("update", path, {"policies": "app"}, lenient=False)
+        await node.ask("update", path, {"policies": "app"}, vault_api=False)
     for absent in ("name/other", "id/admins"):
-        assert not (await node.respond("delete", f"identity/{kind}/{absent}", lenient=False)).warnings
-    assert not (await node.respond("delete", path, lenient=True)).warnings
+        assert not (await node.respond("delete", f"identity/{kind}/{absent}", vault_api=False)).warnings
+    assert not (await node.respond("delete", path, vault_api=True)).warnings
     remaining = await node.ask("update", f"identity/lookup/{kind}", {"name": "Admins"})
     assert (remaining is None) is vault_mode
 
@@ -37,5 +37,5 @@ async def test_warning_omits_a_restricted_name(kind: str) -> None:
     policy = rule("identity/*", "delete") + rule(f"identity/{kind}/id/{entity_id}", "deny")
     await node.ask("update", "sys/policies/acl/app", {"policy": policy})
     token = await node.token_by("auth/token/create", {"policies": "app"})
-    (warning,) = (await node.respond("delete", f"identity/{kind}/name/admins", token=token, lenient=False)).warnings
+    (warning,) = (await node.respond("delete", f"identity/{kind}/name/admins", token=token, vault_api=False)).warnings
     assert warning.startswith(f"another {kind} remains")

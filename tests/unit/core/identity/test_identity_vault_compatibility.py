@@ -115,7 +115,7 @@ async def test_another_spelling_cannot_pass_a_restriction(
     broad = rule("identity/*", "read", "update", "delete")
     token = await token_with(node, broad + restriction)
     request = node.request(
-        operation, f"identity/{path.replace('$alias', alias['id'])}", data, token=token, lenient=True
+        operation, f"identity/{path.replace('$alias', alias['id'])}", data, token=token, vault_api=True
     )
     with pytest.raises(PermissionDenied):
         await node.core.handle(request)

@@ -158,11 +158,11 @@ async def test_sync_revocation_completes_before_response() -> None:
 )
 async def test_revocation_over_vaults_api_is_synchronous_unless_sync_is_false(path: str) -> None:
     rig = await lease_node()
-    await rig.ask("update", "sys/" + path.format(id=(await issue_lease(rig)).lease_id), lenient=True)
+    await rig.ask("update", "sys/" + path.format(id=(await issue_lease(rig)).lease_id), vault_api=True)
     assert await count_lease_records(rig) == 0
-    for data, lenient, status in (({"sync": False}, True, 202), ({}, False, 0)):
+    for data, vault_api, status in (({"sync": False}, True, 202), ({}, False, 0)):
         queued = await rig.respond(
-            "update", "sys/" + path.format(id=(await issue_lease(rig)).lease_id), data, lenient=lenient
+            "update", "sys/" + path.format(id=(await issue_lease(rig)).lease_id), data, vault_api=vault_api
         )
         assert queued.status == status
         assert len(await live_credentials(rig)) == 1
@@ -178,7 +178,7 @@ async def test_a_failed_synchronous_revocation_is_reported_and_does_not_stop_the
         await issue_lease(rig, role=role)
     failing = await issue_lease(rig)
     with pytest.raises(FailedPrecondition, match="failed to revoke 1 of 3 secrets"):
-        await rig.ask("update", "sys/leases/revoke-prefix/lease", {"sync": True}, lenient=vault_api)
+        await rig.ask("update", "sys/leases/revoke-prefix/lease", {"sync": True}, vault_api=vault_api)
     assert len(await revoked_credentials(rig)) == 2
     assert (await rig.ask("update", "sys/leases/lookup", {"lease_id": failing.lease_id}))["state"] == "revoking"
 
@@ -196,7 +196,7 @@ async def test_an_engine_that_hangs_leaves_the_lease_queued(monkeypatch: pytest.
     with monkeypatch.context() as patch:
         patch.setattr("holdfast.core.leases.engine._HTTP_SYNC_TIMEOUT_S", 0.01)
         with pytest.raises(FailedPrecondition, match="TimeoutError"):
-            await rig.ask("update", "sys/leases/revoke", lease, lenient=True)
+            await rig.ask("update", "sys/leases/revoke", lease, vault_api=True)
     responsive.set()
     await rig.jobs.expire_leases()
     assert await count_lease_records(rig) == 0
@@ -207,7 +207,7 @@ async def test_large_prefix_revocation_is_queued(monkeypatch: pytest.MonkeyPatch
     rig = await lease_node()
     await issue_lease(rig)
     await issue_lease(rig)
-    assert (await rig.respond("update", "sys/leases/revoke-prefix/lease", lenient=True)).status == 202
+    assert (await rig.respond("update", "sys/leases/revoke-prefix/lease", vault_api=True)).status == 202
     await rig.jobs.expire_leases()
     assert await count_lease_records(rig) == 0
 
@@ -307,7 +307,7 @@ async def test_force_revocation_over_vaults_api_tries_engine_before_responding()
     await rig.ask("update", "lease/config/working", {"ttl": "60s"})
     await issue_lease(rig, role="working")
     await issue_lease(rig)
-    assert (await rig.respond("update", "sys/leases/revoke-force/lease", lenient=True)).warnings
+    assert (await rig.respond("update", "sys/leases/revoke-force/lease", vault_api=True)).warnings
     assert len(await revoked_credentials(rig)) == 1
     await rig.jobs.expire_leases()
     assert (rig.jobs.observer.revocations["forced"], await count_lease_records(rig)) == (1, 0)

@@ -165,7 +165,7 @@ async def test_unmount_succeeds_directly_after_a_forced_revocation(vault_api: bo
     node = await lease_node(engine)
     await issue_lease(node)
     engine.is_down = True
-    await node.ask("update", "sys/leases/revoke-force/lease", lenient=vault_api)
+    await node.ask("update", "sys/leases/revoke-force/lease", vault_api=vault_api)
     await node.ask("delete", "sys/mounts/lease")
     await node.jobs.expire_leases()
     assert await count_lease_records(node) == 0

@@ -24,7 +24,7 @@ async def test_upgraded_cluster_omits_an_unset_visibility_only_on_request() -> N
     await node.consensus.propose(txn.batch(), timeout_s=1)
     for omitted in (False, True, False):
         assert (await node.ask("update", MODE, {"enabled": True}))["changes"] == []
-        tuning = await node.ask("read", "sys/mounts/secret/tune", lenient=True)
+        tuning = await node.ask("read", "sys/mounts/secret/tune", vault_api=True)
         assert tuning.get("listing_visibility") == (None if omitted else "")
         changes = (await node.ask("update", MODE, {"enabled": True, "omit_unset": not omitted}))["changes"]
         assert [change["subject"] for change in changes] == ["`listing_visibility`"]

@@ -7,8 +7,8 @@ from holdfast.core.request import Response
 from holdfast.proto.errors import InvalidArgument
 
 
-async def lenient(node: CoreNode, operation: str, path: str, data: dict[str, object] | None = None) -> Response:
-    return await node.core.handle(node.request(operation, path, data, lenient=True))
+async def vault_request(node: CoreNode, operation: str, path: str, data: dict[str, object] | None = None) -> Response:
+    return await node.core.handle(node.request(operation, path, data, vault_api=True))
 
 
 async def test_ignore_unknown_drops_parameters_with_warning() -> None:
@@ -17,24 +17,24 @@ async def test_ignore_unknown_drops_parameters_with_warning() -> None:
     with pytest.raises(InvalidArgument):
         await node.ask("update", "sys/mounts/team", mount)
     warning = "Endpoint ignored these unrecognized parameters: [colour config.size]"
-    assert (await lenient(node, "update", "sys/mounts/team", mount)).warnings == (warning,)
+    assert (await vault_request(node, "update", "sys/mounts/team", mount)).warnings == (warning,)
     assert (await node.ask("read", "sys/mounts/team"))["config"]["max_lease_ttl"] == 3600
     for _ in range(3):  # the decision is cached, but the parameter warnings are not
-        written = await lenient(node, "update", "secret/data/a", {"data": {"b": 1}, "other": "x"})
+        written = await vault_request(node, "update", "secret/data/a", {"data": {"b": 1}, "other": "x"})
         assert written.warnings == ("Endpoint ignored these unrecognized parameters: [other]",)
-        assert not (await lenient(node, "update", "secret/data/a", {"data": {"b": 1}})).warnings
-    assert (await lenient(node, "read", "secret/data/a", {"x": "y"})).warnings
+        assert not (await vault_request(node, "update", "secret/data/a", {"data": {"b": 1}})).warnings
+    assert (await vault_request(node, "read", "secret/data/a", {"x": "y"})).warnings
 
 
 async def test_unsupported_vault_parameter_is_rejected_not_ignored() -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument, match="does not support"):
-        await lenient(node, "update", "sys/policies/acl/a", {"policy": "# empty", "ttl": "1h"})
+        await vault_request(node, "update", "sys/policies/acl/a", {"policy": "# empty", "ttl": "1h"})
 
 
 async def test_free_form_fields_are_preserved() -> None:
     node = await CoreNode().bootstrap()
-    assert (await lenient(node, "update", "cubbyhole/a", {"any": "x"})).warnings == ()
+    assert (await vault_request(node, "update", "cubbyhole/a", {"any": "x"})).warnings == ()
     assert (await node.ask("read", "cubbyhole/a")) == {"any": "x"}
 
 
@@ -43,8 +43,8 @@ async def test_responses_include_mount_type() -> None:
     await node.ask("update", "cubbyhole/a", {"any": "x"})
     types = {"sys/mounts": "system", "auth/token/lookup-self": "token", "cubbyhole/a": "cubbyhole"}
     for path, type_ in types.items():
-        assert (await lenient(node, "read", path)).mount_type == type_
-    assert (await lenient(node, "update", "secret/data/a", {"data": {}})).mount_type == "kv"
+        assert (await vault_request(node, "read", path)).mount_type == type_
+    assert (await vault_request(node, "update", "secret/data/a", {"data": {}})).mount_type == "kv"
     assert not (await node.core.handle(node.request("read", "sys/mounts"))).mount_type
 
 
@@ -76,7 +76,7 @@ async def test_kv_v1_secret_returns_refresh_interval() -> None:
 @pytest.mark.parametrize("value", [None, "", 0, False, [], {}, "false", "0", "0s", [""]])
 async def test_unsupported_parameter_is_accepted_with_neutral_value(value: object) -> None:
     node = await CoreNode().bootstrap()
-    assert not (await lenient(node, "update", "auth/token/roles/r", {"token_strictly_bind_ip": value})).warnings
+    assert not (await vault_request(node, "update", "auth/token/roles/r", {"token_strictly_bind_ip": value})).warnings
 
 
 async def test_unsupported_parameter_is_rejected_in_namespace_and_with_cached_decision() -> None:
@@ -84,9 +84,9 @@ async def test_unsupported_parameter_is_rejected_in_namespace_and_with_cached_de
     await node.ask("update", "sys/namespaces/team")
     await node.ask("update", "team/sys/auth/people", {"type": "userpass"})
     for _ in range(3):
-        await lenient(node, "update", "team/auth/people/users/amy", {"password": "long-password"})
+        await vault_request(node, "update", "team/auth/people/users/amy", {"password": "long-password"})
         with pytest.raises(InvalidArgument, match="does not support token_strictly_bind_ip") as caught:
-            await lenient(node, "update", "team/auth/people/users/amy", {"token_strictly_bind_ip": "amy"})
+            await vault_request(node, "update", "team/auth/people/users/amy", {"token_strictly_bind_ip": "amy"})
         assert "amy" not in str(caught.value)
 
 
@@ -110,7 +110,7 @@ async def test_type_alias_and_seal_wrap_can_be_set_on_an_existing_mount() -> Non
     await node.ask("update", "sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
     await node.ask("update", "old/db", {"password": "p"})
     await node.ask("update", "sys/mounts/old/tune", {"type": "generic", "seal_wrap": True})
-    mount = (await lenient(node, "read", "sys/mounts/old")).data
+    mount = (await vault_request(node, "read", "sys/mounts/old")).data
     assert (mount["type"], mount["seal_wrap"], mount["options"]) == ("generic", True, {})
     assert (await node.ask("read", "sys/mounts/old"))["type"] == "kv"
     assert await node.ask("read", "old/db") == {"password": "p"}

@@ -49,15 +49,15 @@ async def test_path_below_a_mount_is_tuned_and_read(mount: str, applies: bool) -
 async def test_blank_segment_or_path_outside_a_mount_tunes_nothing(path: str) -> None:
     node = await node_in_vault_mode()
     with pytest.raises((NotFound, InvalidArgument)):
-        await node.ask("update", f"sys/mounts/{path}/tune", CHANGE, lenient=True)
+        await node.ask("update", f"sys/mounts/{path}/tune", CHANGE, vault_api=True)
     assert "changed" not in str(await node.ask("read", "sys/mounts"))
 
 
 async def test_enabling_and_disabling_need_the_exact_path() -> None:
     node = await node_in_vault_mode()
     with pytest.raises(AlreadyExists):
-        await node.ask("update", "sys/mounts/team/apps/x", {"type": "kv"}, lenient=True)
-    await node.ask("delete", "sys/mounts/team/apps/x", lenient=True)
+        await node.ask("update", "sys/mounts/team/apps/x", {"type": "kv"}, vault_api=True)
+    await node.ask("delete", "sys/mounts/team/apps/x", vault_api=True)
     assert "team/apps/" in await node.ask("read", "sys/mounts")
 
 
@@ -82,11 +82,11 @@ async def test_caller_needs_the_rights_for_the_mount_itself(
     await node.ask("update", "sys/policies/acl/tuner", {"policy": json.dumps({"path": paths})})
     token = await node.token_by("auth/token/create", {"policies": ["tuner"]})
     with nullcontext() if is_allowed else pytest.raises(PermissionDenied):
-        await node.ask("update", f"sys/{mount}/x/tune", CHANGE, token=token, lenient=True)
+        await node.ask("update", f"sys/{mount}/x/tune", CHANGE, token=token, vault_api=True)
     assert ((await node.ask("read", f"sys/{mount}/tune"))["description"] == "changed") == is_allowed
     if not rules:
         with pytest.raises(PermissionDenied):
-            await node.ask("read", f"sys/{mount}/x/tune", token=token, lenient=True)
+            await node.ask("read", f"sys/{mount}/x/tune", token=token, vault_api=True)
 
 
 async def test_network_rule_on_the_mount_itself_applies() -> None:
@@ -94,9 +94,9 @@ async def test_network_rule_on_the_mount_itself_applies() -> None:
     rule = {"path": "sys/mounts/team/apps/tune", "cidrs": ["10.1.0.0/16"], "mode": "enforced"}
     await node.ask("update", "sys/network-rules/rule/tuning", rule, remote_address="10.1.0.1:1")
     request = ("update", "sys/mounts/team/apps/x/tune", CHANGE)
-    await node.ask(*request, lenient=True, remote_address="10.1.0.1:1")
+    await node.ask(*request, vault_api=True, remote_address="10.1.0.1:1")
     with pytest.raises(PermissionDenied):
-        await node.ask(*request, lenient=True, remote_address="192.0.2.1:1")
+        await node.ask(*request, vault_api=True, remote_address="192.0.2.1:1")
 
 
 async def test_path_below_a_mount_is_resolved_in_its_namespace() -> None:
@@ -106,7 +106,7 @@ async def test_path_below_a_mount_is_resolved_in_its_namespace() -> None:
     rules = {f"shop/sys/mounts/{path}": WRITE for path in ("own/*", "team/*")}
     await node.ask("update", "sys/policies/acl/tuner", {"policy": json.dumps({"path": rules})})
     token = await node.token_by("auth/token/create", {"policies": ["tuner"]})
-    await node.ask("update", "shop/sys/mounts/own/x/tune", CHANGE, token=token, lenient=True)
+    await node.ask("update", "shop/sys/mounts/own/x/tune", CHANGE, token=token, vault_api=True)
     assert (await node.ask("read", "shop/sys/mounts/own/tune"))["description"] == "changed"
     with pytest.raises(NotFound):
-        await node.ask("update", "shop/sys/mounts/team/apps/x/tune", CHANGE, token=token, lenient=True)
+        await node.ask("update", "shop/sys/mounts/team/apps/x/tune", CHANGE, token=token, vault_api=True)

@@ -54,7 +54,7 @@ async def table_of(node: CoreNode) -> Namespaces:
 @pytest.mark.parametrize(("alias", "version"), [("kv-v2", "2"), ("kv-v1", "1"), ("kv", "1")])
 async def test_vault_names_of_the_kv_engine_work_with_the_namespace_in_the_path(alias: str, version: str) -> None:
     node = await made("a")
-    await node.ask("update", "a/sys/mounts/new", {"type": alias}, lenient=True)
+    await node.ask("update", "a/sys/mounts/new", {"type": alias}, vault_api=True)
     mount = await node.ask("read", "a/sys/mounts/new")
     assert (mount["type"], mount["options"]["version"]) == ("kv", version)
 

@@ -11,7 +11,7 @@ from holdfast.proto.errors import InvalidArgument
 
 
 async def write(node: CoreNode, path: str, data: dict[str, Any], *, vault_api: bool = True) -> None:
-    await node.core.handle(node.request("update", path, data, lenient=vault_api))
+    await node.core.handle(node.request("update", path, data, vault_api=vault_api))
 
 
 @pytest.mark.parametrize(("vault_mode", "vault_api"), [(False, False), (False, True), (True, False), (True, True)])

@@ -459,7 +459,7 @@ async def test_a_network_rule_with_a_policy_wildcard_is_reported(path: str) -> N
 async def test_a_policy_wildcard_in_a_network_rule_keeps_the_released_http_status(path: str, has_warning: bool) -> None:
     node = await start()
     data = {"path": path, "cidrs": "192.0.2.0/24"}
-    response = await node.respond("update", "sys/network-rules/rule/r", data, lenient=True)
+    response = await node.respond("update", "sys/network-rules/rule/r", data, vault_api=True)
     assert bool(response.warnings) == has_warning
     assert await findings(node) == [("sys/network-rules/rule/r", False)]
 

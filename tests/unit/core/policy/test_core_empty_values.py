@@ -107,11 +107,11 @@ def test_empty_value_weakens_no_password(value: Any) -> None:
 async def test_empty_restriction_is_reported_by_a_write_and_by_diagnose() -> None:
     node = await CoreNode().bootstrap()
     policy = {"policy": 'path "cubbyhole/*" {\n capabilities = ["read"]\n min_wrapping_ttl = ""\n}'}
-    [warning] = (await node.respond("update", "sys/policies/acl/app", policy, lenient=False)).warnings
+    [warning] = (await node.respond("update", "sys/policies/acl/app", policy, vault_api=False)).warnings
     assert warning.startswith("line 1: min_wrapping_ttl is empty")
     assert await findings(node) == [("sys/policies/acl/app", "warn")]
     # Vault's clients expect status 204.
-    assert not (await node.respond("update", "sys/policies/acl/app", policy, lenient=True)).warnings
+    assert not (await node.respond("update", "sys/policies/acl/app", policy, vault_api=True)).warnings
 
 
 @pytest.mark.parametrize("value", [*EMPTY, *BLANK, []], ids=json.dumps)

@@ -150,7 +150,7 @@ async def test_pages_are_complete_and_name_no_hidden_entry(path: str, *, vault_a
     grants = [rule(f"{folder}/{name}", READ) for name in "bfg"]
     token = await node.create_token(list_rule(f"{folder}/"), rule("transit/versions/", '"list"'), *grants)
     for limit in range(1, 6):
-        assert await page_through(node, path, token, limit, lenient=vault_api) == ["b", "f", "g"]
+        assert await page_through(node, path, token, limit, vault_api=vault_api) == ["b", "f", "g"]
 
 
 async def test_numbered_versions_are_paged() -> None:
@@ -270,7 +270,7 @@ async def test_after_does_not_reveal_whether_hidden_entries_follow(path: str) ->
     token = await node.create_token(list_rule(f"{path}/"))
     for limit in (0, 1):
         pages = [
-            await node.ask("list", path, {"after": one, "limit": limit}, token=token, lenient=True) for one in "az"
+            await node.ask("list", path, {"after": one, "limit": limit}, token=token, vault_api=True) for one in "az"
         ]
         assert pages[0] == pages[1]
 

@@ -209,7 +209,7 @@ async def test_a_recursive_list_omits_readable_secrets_in_unlistable_folders(mor
     for name in ("top", "app/db"):
         await node.ask("update", f"secret/data/{name}", {"data": {"a": "b"}})
     token = await token_with(node, rule("secret/metadata/", "list"), rule("secret/data/*", "read"))
-    listed = await node.ask("list", "secret/metadata/", {"recursive": True, **more}, token=token, lenient=True)
+    listed = await node.ask("list", "secret/metadata/", {"recursive": True, **more}, token=token, vault_api=True)
     assert listed["keys"] == ["top"]
 
 

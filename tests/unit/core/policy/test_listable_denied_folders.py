@@ -22,7 +22,7 @@ async def test_warning_appears_if_the_denied_folder_can_be_listed(name: str, ena
     await node.ask("update", "sys/config/vault-mode", {"enabled": enabled, "strict_rules": strict_rules})
     await node.ask("update", "secret/data/hr/plan", {"data": {"a": "b"}})
     policy = {"policy": POLICIES[name]}
-    written = await node.respond("update", "sys/policies/acl/lister", policy, lenient=False)
+    written = await node.respond("update", "sys/policies/acl/lister", policy, vault_api=False)
     validated = await node.ask("update", "sys/policy-validate", policy)
     token = await node.token_by("auth/token/create", {"policies": ["lister"]})
     try:
@@ -32,4 +32,4 @@ async def test_warning_appears_if_the_denied_folder_can_be_listed(name: str, ena
     assert is_listed == (name in ("pair", "wildcard") and enabled and not strict_rules)
     assert ("does not hide the names" in str(written.warnings)) == is_listed
     assert ("does not hide the names" in str(validated["problems"])) == is_listed
-    assert not (await node.respond("update", "sys/policies/acl/lister", policy, lenient=True)).warnings, "status 204"
+    assert not (await node.respond("update", "sys/policies/acl/lister", policy, vault_api=True)).warnings, "status 204"

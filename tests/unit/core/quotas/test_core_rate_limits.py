@@ -280,7 +280,7 @@ async def test_role_quota_finds_the_role_that_a_login_does_not_name() -> None:
                 continue
         return False
 
-    assert await is_limited("approle", {"role_id": 12345, "role": "other"}, lenient=True)
+    assert await is_limited("approle", {"role_id": 12345, "role": "other"}, vault_api=True)
     assert not await is_limited("approle", {"role_id": "other"})
     assert await is_limited("cert", {}, certificates=(authority.issue("web").pem,))
     assert not await is_limited("cert", {}, certificates=(other.issue("web").pem,))

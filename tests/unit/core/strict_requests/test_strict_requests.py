@@ -147,7 +147,7 @@ async def test_follower_reports_and_the_leader_rejects() -> None:
     measurements = Measurements()
     pair = await WiredPair(measurements=measurements).start()
     request = pair.follower.request("update", "sys/leases/revoke-prefix/auth/userpass", has_final_slash=True)
-    request = replace(request, lenient=True)
+    request = replace(request, vault_api=True)
     assert "whole folder" in (await pair.follower.core.handle(request)).doubt
     assert not measurements.doubtful_requests
     await pair.leader.ask("update", PATH, {"enabled": True})

@@ -12,20 +12,20 @@ PATH = "sys/config/vault-mode"
 
 async def test_preview_changes_nothing_and_setting_takes_effect() -> None:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/mounts/kv", {"type": "kv"}, lenient=True)
+    await node.ask("update", "sys/mounts/kv", {"type": "kv"}, vault_api=True)
 
     async def options(**more: bool) -> dict[str, str]:
         return (await node.ask("read", "sys/mounts/kv", **more))["options"]
 
     preview = await node.ask("update", PATH, {"enabled": True, "dry_run": True})
     assert "KV mounts" in [change["subject"] for change in preview["changes"]]
-    assert (await node.ask("read", PATH), await options(lenient=True)) == ({"enabled": False}, {"version": "1"})
+    assert (await node.ask("read", PATH), await options(vault_api=True)) == ({"enabled": False}, {"version": "1"})
     assert await node.ask("update", PATH, {"enabled": True}) == {"enabled": True, "changes": preview["changes"]}
-    assert (await node.ask("read", PATH), await options(lenient=True)) == ({"enabled": True}, {})
+    assert (await node.ask("read", PATH), await options(vault_api=True)) == ({"enabled": True}, {})
     assert await options() == {"version": "1"}, "gRPC does not change"
     assert (await node.ask("update", PATH, {"enabled": True}))["changes"] == []
     await node.ask("update", PATH, {"enabled": False})
-    assert await options(lenient=True) == {"version": "1"}
+    assert await options(vault_api=True) == {"version": "1"}
 
 
 async def test_change_needs_a_root_token() -> None:
@@ -46,7 +46,7 @@ async def test_enabling_needs_feature_level_3() -> None:
 
 async def test_strict_rules_outlast_the_mode_and_can_be_lifted() -> None:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/mounts/kv", {"type": "kv"}, lenient=True)
+    await node.ask("update", "sys/mounts/kv", {"type": "kv"}, vault_api=True)
     await node.ask("update", "kv/payroll/db", {"a": "b"})
     policy = 'path "kv/*" { capabilities = ["list"] }\npath "kv/payroll/*" { capabilities = ["deny"] }'
     await node.ask("update", "sys/policies/acl/staff", {"policy": policy})

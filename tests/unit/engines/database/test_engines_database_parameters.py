@@ -27,7 +27,7 @@ async def configured() -> CoreNode:
 
 async def configure(node: CoreNode, **data: Any) -> Any:
     """Write the connection as Vault's API does."""
-    return await node.core.handle(node.request("update", "db/config/main", data, lenient=True))
+    return await node.core.handle(node.request("update", "db/config/main", data, vault_api=True))
 
 
 async def details(node: CoreNode) -> Any:
@@ -42,7 +42,7 @@ async def test_unknown_parameters_are_merged_into_the_connection_details() -> No
     await configure(node, region=None, zone=2)
     assert await details(node) == before | {"region": None, "ports": [1], "empty": "", "zone": 2, "sslmode": "disable"}
     with pytest.raises(InvalidArgument):
-        await node.ask("update", "db/config/main", {"region": "eu"}, lenient=False)
+        await node.ask("update", "db/config/main", {"region": "eu"}, vault_api=False)
 
 
 @pytest.mark.parametrize(

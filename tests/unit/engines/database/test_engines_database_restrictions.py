@@ -110,7 +110,7 @@ async def test_a_connection_can_skip_the_first_rotation_of_its_static_roles() ->
 async def test_unsupported_auth_types_are_rejected_over_vault_api(parameter: dict[str, Any]) -> None:
     rig = await database()
     with pytest.raises(InvalidArgument, match=next(iter(parameter))):
-        await rig.ask("update", "database/config/db", parameter, lenient=True)
+        await rig.ask("update", "database/config/db", parameter, vault_api=True)
 
 
 async def test_blocked_statements_leave_a_connection_for_revocation(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -380,7 +380,7 @@ async def test_malformed_requests_are_rejected_with_the_field_named(
 ) -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument) as refusal:
-        await node.ask(operation, path, data, lenient=False)
+        await node.ask(operation, path, data, vault_api=False)
     assert refusal.value.field == field
 
 

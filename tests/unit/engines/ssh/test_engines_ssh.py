@@ -287,10 +287,10 @@ async def test_a_wildcard_among_other_entries_allows_only_those_entries() -> Non
 async def test_the_empty_strings_that_hvac_sends_for_unset_flags_and_durations_are_accepted() -> None:
     node = await ssh(USERS)
     unset = {"allowed_users_template": "", "allow_user_certificates": "", "ttl": "", "max_ttl": ""}
-    await node.ask("update", "ssh/roles/r", unset | HOSTS | {"allowed_domains": "*"}, lenient=True)
+    await node.ask("update", "ssh/roles/r", unset | HOSTS | {"allowed_domains": "*"}, vault_api=True)
     assert not (await node.ask("read", "ssh/roles/r"))["allow_user_certificates"]
     request = {"public_key": PUBLIC, "valid_principals": "example.com", "cert_type": "host", "ttl": ""}
-    assert (await node.ask("update", "ssh/sign/r", request, lenient=True))["signed_key"]
+    assert (await node.ask("update", "ssh/sign/r", request, vault_api=True))["signed_key"]
 
 
 OTP = {"key_type": "otp", "default_user": "ada", "cidr_list": "10.0.0.0/8"}

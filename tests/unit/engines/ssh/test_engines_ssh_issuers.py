@@ -124,9 +124,9 @@ async def test_denied_parameter_of_the_ca_is_denied_for_issuers(path):
 async def test_reference_that_cannot_apply_is_not_ignored():
     node = await two_issuers()
     with pytest.raises(InvalidArgument, match="no issuer"):
-        await node.ask("update", "ssh/roles/r", {**ROLE, "issuer_ref": "missing"}, lenient=True)
+        await node.ask("update", "ssh/roles/r", {**ROLE, "issuer_ref": "missing"}, vault_api=True)
     with pytest.raises(InvalidArgument, match="the role selects"):
-        await node.ask("update", "ssh/issue/r", {**KEY, "issuer_ref": "new"}, lenient=True)
+        await node.ask("update", "ssh/issue/r", {**KEY, "issuer_ref": "new"}, vault_api=True)
 
 
 async def test_first_issuer_becomes_the_default():
