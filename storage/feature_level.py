@@ -40,6 +40,9 @@ class FeatureLevel(enum.IntEnum):
     V0_9 = 8
     """The formats that release 0.9.0 added."""
 
+    V0_10 = 9
+    """The formats that release 0.10.0 added."""
+
     def require(self, needed: FeatureLevel, feature: str) -> None:
         """Raise FailedPrecondition if this level is below `needed`. `feature` is the subject of the error message."""
         if self < needed:
@@ -51,6 +54,9 @@ class FeatureLevel(enum.IntEnum):
 
 NEWEST_LEVEL = max(FeatureLevel)
 """The highest level that this build supports. New clusters start at it."""
+
+FLOOR_LEVEL = FeatureLevel.V0_9
+"""The previous release's level, which is the lowest at which a cluster serves."""
 
 
 def level_of(seal_record: bytes | None) -> FeatureLevel:

@@ -2,7 +2,7 @@
 
 import os
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 # A checkout has links here to the folders at its top. Modules are taken from there, so that debuggers, tracebacks and
 # editors speak of the same file. A package that was installed has the folders themselves.
