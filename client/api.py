@@ -5,6 +5,8 @@ locally), Overloaded, and Unavailable or its subclasses Sealed, Uninitialized an
 Writes can also raise OutcomeUnknown. Each docstring lists any other errors.
 """
 
+from __future__ import annotations  # some cannot be evaluated, which would fail a caller's inspect.signature
+
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Protocol

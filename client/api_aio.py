@@ -1,5 +1,7 @@
 """The asyncio client's API: awaitable versions of the blocking methods, with the same signatures and docstrings."""
 
+from __future__ import annotations  # some cannot be evaluated, which would fail a caller's inspect.signature
+
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from types import SimpleNamespace

@@ -1,5 +1,7 @@
 """Reads what a seal status says about the whole cluster. Unlike `Sys.seal_status`, it does not need the first node."""
 
+from __future__ import annotations  # some cannot be evaluated, which would fail a caller's inspect.signature
+
 # ruff: noqa: SLF001 - extends the blocking client for the commands, without adding to its public API
 
 from typing import TYPE_CHECKING

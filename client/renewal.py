@@ -1,5 +1,7 @@
 """Renews the current token while a long-running command needs it."""
 
+from __future__ import annotations  # some cannot be evaluated, which would fail a caller's inspect.signature
+
 import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any

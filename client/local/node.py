@@ -1,5 +1,7 @@
 """One node of a local cluster: its process, files and ports."""
 
+from __future__ import annotations  # some cannot be evaluated, which would fail a caller's inspect.signature
+
 import contextlib
 import errno
 import itertools
