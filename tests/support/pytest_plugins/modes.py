@@ -8,6 +8,7 @@ requests, like all other tests. A test can choose with a marker:
     recommended_mode            it runs in the same mode as the tests of engines
     both_modes                  it runs in each mode, which its argument `vault_mode` tells
     mode_difference(SUBJECT)    the same, for a test of a row of docs/reference/vault-mode.md
+    each_api                    it runs with the mode off through Vault's API and gRPC, as its argument `vault_api` tells
 
 A test of a row also runs once for each API in the marker's `through`, by default Vault's and gRPC. `probed_api` names
 it, and a `CoreNode` treats every request as one of that API. The test takes its expectation from `applies`, which is
@@ -57,6 +58,8 @@ def mode_of(item: pytest.Item) -> bool:
     """Return whether a test runs in Vault mode."""
     if _runs_in_both(item):
         return item.callspec.params["vault_mode"]
+    if item.get_closest_marker("each_api"):
+        return False
     if marker := item.get_closest_marker("vault_mode"):
         return marker.args[0]
     is_of_plugin = any(item.path.is_relative_to(path) for path in _DIRECTORIES)
@@ -90,6 +93,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "vault_mode(enabled): the nodes of the test start in this mode")
     config.addinivalue_line("markers", f"recommended_mode: runs in Vault mode, unless {VARIABLE} is off")
     config.addinivalue_line("markers", "both_modes: runs with Vault mode off and on")
+    config.addinivalue_line("markers", "each_api: runs through Vault's API and gRPC, with Vault mode off")
     config.addinivalue_line("markers", "mode_difference(*subjects, through): checks these rows of vault-mode.md")
 
 
@@ -103,6 +107,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize(("vault_mode", "probed_api"), runs)
     elif _runs_in_both(metafunc.definition):
         metafunc.parametrize("vault_mode", [False, True], ids=["off", "on"])
+    elif metafunc.definition.get_closest_marker("each_api"):
+        metafunc.parametrize("vault_api", [True, False], ids=["vault", "grpc"])
 
 
 @pytest.hookimpl(wrapper=True)
@@ -111,6 +117,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[object]:
     global _is_vault_mode, _probed_api
     _is_vault_mode = mode_of(item)
     _probed_api = item.callspec.params.get("probed_api") if _runs_in_both(item) else None
+    if item.get_closest_marker("each_api"):
+        _probed_api = Api.VAULT if item.callspec.params["vault_api"] else Api.GRPC
     try:
         return (yield)
     finally:
