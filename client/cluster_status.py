@@ -3,7 +3,6 @@
 from __future__ import annotations  # some cannot be evaluated, which would fail a caller's inspect.signature
 
 # ruff: noqa: SLF001 - extends the blocking client for the commands, without adding to its public API
-
 from typing import TYPE_CHECKING
 
 from holdfast.proto.errors import HoldfastError, Sealed

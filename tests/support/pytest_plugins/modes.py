@@ -8,7 +8,7 @@ requests, like all other tests. A test can choose with a marker:
     recommended_mode            it runs in the same mode as the tests of engines
     both_modes                  it runs in each mode, which its argument `vault_mode` tells
     mode_difference(SUBJECT)    the same, for a test of a row of docs/reference/vault-mode.md
-    each_api                    it runs with the mode off through Vault's API and gRPC, as its argument `vault_api` tells
+    each_api                    it runs with the mode off through Vault's API and gRPC; `vault_api` tells which
 
 A test of a row also runs once for each API in the marker's `through`, by default Vault's and gRPC. `probed_api` names
 it, and a `CoreNode` treats every request as one of that API. The test takes its expectation from `applies`, which is
