@@ -39,5 +39,5 @@ def test_root_token_needs_a_page_that_explains_it(running: Running, tmp_path: Pa
             start(token)
     with pytest.raises(AssertionError, match="no node could look up"):
         start(child, address="127.0.0.1:1")
-    with pytest.raises(AssertionError, match="needs a sentence"), as_root("recipes/curl", running.token):
+    with pytest.raises(AssertionError, match="does not mention"), as_root("recipes/curl", running.token):
         pass

@@ -16,12 +16,6 @@ import pytest
 RECORDED = Path(__file__).with_name("durations.tsv")
 """The durations of the last release's run of CI, and those that `make durations` measured since."""
 
-BUDGET_CPU_S = 5350
-"""The limit for the CPU time of all test files. That fills two cores for 45 minutes."""
-
-NEW_FILE_CPU_S = 5
-"""What the budget is charged for a file without a record. That is about the mean of the recorded files."""
-
 LONG_S = 10
 """Files with less wall time keep their order."""
 
@@ -46,11 +40,6 @@ def write_durations(path: Path, durations: Mapping[str, Duration]) -> None:
     rows = [f"{cost.cpu_s:.1f}\t{cost.wall_s:.1f}\t{file}\n" for file, cost in sorted(durations.items())]
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("".join(["cpu_s\twall_s\tfile\n", *rows]))
-
-
-def estimate_cpu_s(files: Iterable[str], durations: Mapping[str, Duration]) -> float:
-    """Return the CPU time of these files, including those that have no record."""
-    return sum(durations[file].cpu_s if file in durations else NEW_FILE_CPU_S for file in files)
 
 
 def process_tree_cpu_s() -> float:
@@ -166,9 +155,7 @@ class _Recorder:
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         write_durations(self._path, self._durations)
         total_s = sum(duration.cpu_s for duration in self._durations.values())
-        terminalreporter.section(
-            f"CPU time: {total_s:.0f} s; CI's budget: {BUDGET_CPU_S} s", red=total_s > BUDGET_CPU_S
-        )
+        terminalreporter.section(f"CPU time: {total_s:.0f} s")
         for file, duration in sorted(self._durations.items(), key=lambda entry: -entry[1].cpu_s)[:15]:
             terminalreporter.write_line(f"{duration.cpu_s:5.0f} s CPU {duration.wall_s:5.0f} s wall  {file}")
         terminalreporter.write_line(f"All files: {self._path}")

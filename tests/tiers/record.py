@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tiers.durations import BUDGET_CPU_S, RECORDED, estimate_cpu_s, read_durations, write_durations
+from tiers.durations import RECORDED, read_durations, write_durations
 from tiers.suites import ROOT, find_test_files
 
 
@@ -33,8 +33,7 @@ def record(named: Sequence[str], root: Path = ROOT, table: Path = RECORDED) -> i
                 return status
             durations |= read_durations(measured)
     write_durations(table, durations)
-    total_s = estimate_cpu_s(existing, durations)
-    print(f"Recorded {len(files)} files. CI's tests cost {total_s:.0f} s of CPU time; the budget is {BUDGET_CPU_S} s.")
+    print(f"Recorded {len(files)} files.")
     return 0
 
 

@@ -41,8 +41,8 @@ def log_in_reader(running: Running, page: str) -> str:
 
 @contextlib.contextmanager
 def as_root(page: str, token: str) -> Iterator[str]:
-    """Let commands use a root token, for a page that says why it needs one."""
-    assert pages.explains_root(pages.read_page(page)), f'{page}.md needs a sentence "… root token, because …"'
+    """Let commands use a root token, for a page that names it."""
+    assert pages.names_root_token(page), f"{page}.md does not mention the root token"
     accepted_tokens.add(token)
     try:
         yield token

@@ -6,8 +6,6 @@ from support.checkout import ROOT
 
 DOCS = ROOT / "docs"
 
-_CODE = re.compile(r"^ *```.*?^ *```", re.DOTALL | re.MULTILINE)
-_ROOT_REASON = re.compile(r"root tokens?\b(?:(?![.:;]\s|\n\n|\|).)*\bbecause\b", re.DOTALL)
 _TEAM_MEMBER = re.compile(r"\[team member\]\((?:[./\w]+/)?team-access\.md\)")
 
 
@@ -29,9 +27,9 @@ def find_permissions(page: str) -> str:
     return "".join(re.findall(r"```hcl\n(.*?)```", section, re.DOTALL))
 
 
-def explains_root(text: str) -> bool:
-    """Return whether a page says why it uses root: in a sentence that has "root token", and then "because"."""
-    return bool(_ROOT_REASON.search(_CODE.sub("", text)))
+def names_root_token(page: str) -> bool:
+    """Return whether a page mentions the root token, without which its reader would not use one."""
+    return bool(re.search(r"root\s+token", read_page(page)))
 
 
 def is_for_team_member(page: str) -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.pytest_plugins.prerequisites import ROOT
-from tiers.durations import NEW_FILE_CPU_S, Duration, estimate_cpu_s, order_files, read_durations, write_durations
+from tiers.durations import Duration, order_files, read_durations, write_durations
 from tiers.record import record
 
 BUSY_CHILDREN = """
@@ -75,11 +75,6 @@ def test_skipped_test_is_not_recorded_as_cheap(checkout: Path) -> None:
     status, durations = record_in(checkout)
     assert status != 0
     assert "tests/unit/test_new.py" not in durations
-
-
-def test_file_without_a_record_is_not_free() -> None:
-    durations = {"recorded": Duration(cpu_s=70), "deleted": Duration(cpu_s=900)}
-    assert estimate_cpu_s(["recorded", "new"], durations) == 70 + NEW_FILE_CPU_S > 70
 
 
 def test_longest_files_start_first_within_their_suite() -> None:

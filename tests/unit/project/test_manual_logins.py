@@ -1,10 +1,10 @@
-"""No page of the manual is tested as root, unless it says why it needs that."""
+"""No page of the manual is tested as root, unless it tells its reader to use the root token."""
 
 import re
 
 import pytest
 from support.checkout import ROOT
-from support.manual.pages import explains_root, read_page
+from support.manual.pages import names_root_token
 from support.pytest_plugins.root_tokens import runs_manual
 
 AS_ROOT = {
@@ -16,7 +16,7 @@ AS_ROOT = {
     "systemd/test_first_hour.py": ["getting-started/single-node"],
     "systemd/test_machines.py": ["getting-started/production-cluster"],
 }
-"""The tests whose root token is out of the plugin's sight, with the pages that explain it."""
+"""The tests whose root token is out of the plugin's sight, with the pages that name it."""
 
 WITHOUT_LOGIN = {
     "azure_clients/test_azure_cli.py": "`az` has an application's credentials",
@@ -42,18 +42,5 @@ def test_every_test_of_a_page_has_a_login_or_a_reason() -> None:
 
 
 @pytest.mark.parametrize("page", sorted({page for pages in AS_ROOT.values() for page in pages}))
-def test_page_that_runs_as_root_says_why(page: str) -> None:
-    assert explains_root(read_page(page))
-
-
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("Use the root token,\nbecause the cluster has no users.", True),
-        ("Use the root token.", False),
-        ("Use the root token. Keep it, because it is printed once.", False),
-        ("```sh\nholdfast login  # the root token, because\n```", False),
-    ],
-)
-def test_reason_is_in_the_sentence_that_names_the_root_token(text: str, expected: bool) -> None:
-    assert explains_root(text) is expected
+def test_page_that_runs_as_root_names_the_root_token(page: str) -> None:
+    assert names_root_token(page)

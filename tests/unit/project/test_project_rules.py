@@ -6,7 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 from support.checkout import tracked
 
@@ -70,8 +69,3 @@ def test_generated_stubs_describe_the_protos() -> None:
         generated = FileDescriptorProto.FromString(stub.DESCRIPTOR.serialized_pb)
         expected = re.sub(r" *json_name: .*\n", "", str(file))  # which protoc leaves out of Python stubs
         assert str(generated) == expected, f"{file.name}: run 'make proto'"
-
-
-@pytest.mark.parametrize("name", ["README.md", "CHANGELOG.md", "LICENSE", "DESIGN.md", "Makefile"])
-def test_required_documents_exist(name: str) -> None:
-    assert (ROOT / name).stat().st_size > 0

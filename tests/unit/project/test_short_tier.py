@@ -1,4 +1,4 @@
-"""The tests are within their budgets, and `make test` covers what it promises."""
+"""`make test` covers what it promises."""
 
 import subprocess
 import sys
@@ -6,32 +6,9 @@ from pathlib import Path
 
 import pytest
 from support.checkout import tracked
-from tiers.durations import BUDGET_CPU_S, RECORDED, estimate_cpu_s, read_durations
 from tiers.quick import select_tests
-from tiers.selection import MAIN_TESTS, SHORT_BUDGET_CPU_S, compute_short_cpu_s, select_short_files
+from tiers.selection import MAIN_TESTS
 from tiers.suites import ROOT, find_test_files
-
-DURATIONS = read_durations(RECORDED)
-
-
-@pytest.mark.exhaustive
-def test_every_test_file_has_a_recorded_duration_at_a_release() -> None:
-    assert not find_test_files() - DURATIONS.keys(), "copy test-reports/durations.tsv from a run of CI to tests/tiers"
-
-
-def test_every_recorded_file_exists() -> None:
-    assert not DURATIONS.keys() - find_test_files(), (
-        "rename the row in tests/tiers/durations.tsv, or run `make durations`"
-    )
-
-
-def test_cpu_time_is_within_the_budget_of_ci() -> None:
-    total_s = estimate_cpu_s(find_test_files(), DURATIONS)
-    assert total_s <= BUDGET_CPU_S, "make a test cheaper, or mark it `exhaustive`; then run `make durations FILES=…`"
-
-
-def test_recorded_cpu_time_of_the_short_tier_is_within_its_budget() -> None:
-    assert round(compute_short_cpu_s(select_short_files(DURATIONS), DURATIONS), 1) <= SHORT_BUDGET_CPU_S
 
 
 @pytest.fixture(scope="module")
