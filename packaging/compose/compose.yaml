@@ -4,7 +4,7 @@ name: holdfast
 services:
   holdfast:
     # The name of the image that `make dist` builds. No registry has it, so it is never pulled.
-    image: localhost/holdfast:0.9.0
+    image: localhost/holdfast:0.10.0
     pull_policy: never
     container_name: holdfast-node
     # The first start writes the configuration and the certificates to the volume. Later ones keep them.
