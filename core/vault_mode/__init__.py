@@ -1,1 +1,1 @@
-"""Vault mode: the one cluster setting under which Holdfast follows Vault where its own defaults differ."""
+"""Vault mode: the cluster setting under which stored policies, roles and mounts permit what they do in Vault."""

@@ -8,7 +8,6 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     Operation,
     OperationSpec,
@@ -17,14 +16,13 @@ from holdfast.core.plugin import (
     StorageView,
 )
 from holdfast.core.tokens import ROOT_POLICY
-from holdfast.core.vault_mode.changes import CHANGES, UNSET_VISIBILITY
+from holdfast.core.vault_mode.changes import CHANGES
 from holdfast.core.vault_mode.preview import policy_impacts
 from holdfast.core.vault_mode_setting import Setting, read_setting, store_vault_mode
 from holdfast.proto.errors import PermissionDenied
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
-_HELP = "Vault mode, in which Holdfast follows Vault where its own defaults differ."
+_HELP = "Vault mode, in which stored policies, roles and mounts permit what they do in Vault."
 _POLICY_SUBJECTS = ("lists", "templates")
 
 
@@ -39,10 +37,6 @@ _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),
     "strict_rules": _OptionalBoolean(
         "Keep the stricter rules for lists and templates in Vault mode, as OpenBao does. Unchanged if omitted."
-    ),
-    "omit_unset": Boolean(
-        "Omit an unset listing_visibility in Vault mode. If omitted, it is unchanged while the mode stays on, and set"
-        " when the mode is turned on."
     ),
     "dry_run": Boolean("Only report what would change, including the policies whose access would widen or narrow."),
 }
@@ -70,18 +64,7 @@ def _describe(setting: Setting) -> dict[str, bool]:
 
 
 def _follows_vault(setting: Setting, subject: str) -> bool:
-    if subject == UNSET_VISIBILITY:
-        return setting.enabled and setting.omits_unset
     return setting.loosens_policies if subject in _POLICY_SUBJECTS else setting.enabled
-
-
-def _omits_unset(current: Setting, level: FeatureLevel, *, requested: bool | None) -> bool:
-    """Scripts enable the mode repeatedly, which must change nothing."""
-    if requested is None:
-        return current.omits_unset if current.enabled else compatibility.stores_omission_of_unset_fields(level)
-    if requested:
-        level.require(FeatureLevel.V0_7, "omit_unset")
-    return requested
 
 
 async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> Response:
@@ -90,17 +73,9 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
     current = await read_setting(view)
     strict = ctx.data["strict_rules"]
-    level = await view.feature_level()
-    wanted = Setting(
-        enabled=ctx.data["enabled"],
-        omits_unset=ctx.data["enabled"] and _omits_unset(current, level, requested=ctx.data["omit_unset"]),
-        strict_rules=current.strict_rules if strict is None else strict,
-    )
+    wanted = Setting(enabled=ctx.data["enabled"], strict_rules=current.strict_rules if strict is None else strict)
     if wanted == current:
         return Response(data={**_describe(wanted), "changes": []})
-    level.require(FeatureLevel.V0_4, "Vault mode")
-    if wanted.strict_rules:
-        level.require(FeatureLevel.V0_5, "strict_rules")
     before = partial(_follows_vault, current)
     after = partial(_follows_vault, wanted)
     changes = [
@@ -114,7 +89,7 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
         if before(subject) != after(subject)
     ]
     if not ctx.data["dry_run"]:
-        store_vault_mode(view, enabled=wanted.enabled, strict_rules=wanted.strict_rules, omits_unset=wanted.omits_unset)
+        store_vault_mode(view, enabled=wanted.enabled, strict_rules=wanted.strict_rules)
         return Response(data={**_describe(wanted), "changes": changes})
     policies = [
         {

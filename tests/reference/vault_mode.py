@@ -3,46 +3,47 @@
 from collections.abc import Iterator
 
 from holdfast.core.mounts.vault_rights import VAULT_RIGHTS, Rights
-from holdfast.core.vault_mode.changes import AGENT, DATA, RESPONSES, RIGHTS, Api, Change
+from holdfast.core.vault_mode.changes import CHANGES, Api, Change
 from reference.markdown import page, table
 
 INTRODUCTION = """\
-Vault mode is the normal way to run a cluster: Holdfast then uses the rules and defaults of Vault 1.21. The tables give
-that behavior under "on", and what a cluster without the mode does instead under "off". Holdfast's security restrictions
-hold in both modes, and [some differences from Vault](vault-differences.md) remain.
-[Does my tool work?](tested-programs.md) lists the programs that are tested in each mode.
+A new cluster needs nothing from this page. Read it if your cluster was imported, or if `holdfast status` shows that
+Vault mode is off.
 
-| your situation | choice |
-|---|---|
-| you create a new cluster | turn it on |
-| you use policies, applications, Terraform or audit log parsers that were written for Vault | turn it on |
-| you imported a Vault or OpenBao snapshot | it is on; keep it on |
-| the cluster is already in use without it | preview first: it changes [rights](#rights) and [data](#data) |
+Two stored settings decide what a cluster's policies, roles and mounts permit. With Vault mode, they permit what they do
+in Vault 1.21. `strict_rules` keeps the rows "lists" and "templates" off, as in OpenBao: `deny` on `a/b/*` then also
+hides the names in `a/b/`. Statuses, response formats and audit entries depend on neither setting, and
+[some differences from Vault](vault-differences.md) always remain.
 
-## Turn it on
+| cluster | Vault mode | `strict_rules` |
+|---|---|---|
+| new | on | on |
+| initialized with a file from `holdfastd config convert`, or by `holdfast-vault server -dev` | on | off |
+| imported from a Vault snapshot | on | off |
+| imported from an OpenBao snapshot | on | on |
+| upgraded | unchanged; off if it was never turned on | likewise |
+| restored from a Holdfast snapshot | as in the snapshot | likewise |
+| a secondary | as on its primary | likewise |
+
+## Change the settings
+Turn the mode on before you use policies or Terraform configurations that were written for Vault. Preview the change
+first, because stored policies and roles can grant more afterwards.
+
 ```sh
 holdfast operator vault-mode status
-holdfast operator vault-mode enable -dry-run    # what would change
+holdfast operator vault-mode enable -dry-run    # the changes, and the policies that would grant more or less
 holdfast operator vault-mode enable             # needs a root token
+holdfast write sys/config/vault-mode enabled=true strict_rules=true dry_run=true    # omit dry_run to apply it
 ```
 
-`operator init`, `status` and the UI's cluster page show the mode. If it would lift a denial, `policy why-denied`
-says so in a note and in `allowed_in_vault_mode`.
+If the mode would lift a denial, `policy why-denied` says so in a note and in `allowed_in_vault_mode`.
 
-A new cluster has it only if you choose it. A snapshot import turns it on, and so does `make run` when it creates the
-[demo cluster](../getting-started/demo-cluster.md). `vault_mode: true` in node.yaml, which `holdfastd config convert`
-writes, and `-dev-vault-mode` turn it on when a new cluster is initialized. Secondaries follow their primary.
-
-## Strict rules
-With `strict_rules`, the rows "lists" and "templates" stay off, as in OpenBao: `deny` on `a/b/*` then also hides the
-names in `a/b/`. The package, the Compose file, `make run` and the tutorials turn it on in a new cluster, with
-`strict_rules: true` in node.yaml or `-dev-strict-rules`. A snapshot import keeps the rules of its source: it turns the
-setting off for Vault, and on for OpenBao. To change it, run
-`holdfast write sys/config/vault-mode enabled=true strict_rules=false`, or `true`.
-`omit_unset` controls the row `listing_visibility` in the same way. Add `dry_run=true` for a preview.
+To initialize a cluster without one of the settings, write `vault_mode: false` or `strict_rules: false` in node.yaml, or
+start a development server with `-dev-vault-mode=false` or `-dev-strict-rules=false`. `vault_mode: false` alone turns
+both off. The file never changes an initialized cluster.
 
 ## APIs
-Each row names the APIs that it covers. **For any other API, the mode does not change that behavior.**
+Each row names the APIs that it covers. Any other API has the behavior under "off".
 
 | API | clients |
 |---|---|
@@ -55,14 +56,6 @@ nothing, succeeds, and warns that `Admins` remains."""
 
 API_NAMES = {Api.VAULT: "Vault", Api.GRPC: "gRPC", Api.AWS: "AWS", Api.AZURE: "Azure"}
 
-SECTIONS = {
-    "## Rights\nWhat a caller may do, and whose credentials a mount uses.": RIGHTS,
-    "## Data\nWhat is stored, issued or audited.": DATA,
-    "## Responses\nStatuses and response formats.": RESPONSES,
-}
-
-AGENT_HEADING = "## Agent\nHow the [agent](agent.md) reads its configuration. These rows do not depend on an API."
-
 CAPABILITIES = """\
 ## Capabilities
 The [HTTP API reference](api/README.md) and path help show the capabilities with the mode off. These paths differ
@@ -71,12 +64,9 @@ with it on; `+` stands for a name. The preview [names the affected policies](../
 
 def pages() -> dict[str, str]:
     """Return the page, by file name."""
-    sections = []
-    for heading, changes in SECTIONS.items():
-        sections += [heading, table(["subject", "APIs", "off", "on"], map(_row, changes))]
-    sections += [AGENT_HEADING, table(["subject", "off", "on"], ([one.subject, one.off, one.on] for one in AGENT))]
+    changes = table(["subject", "APIs", "off", "on"], map(_row, CHANGES))
     rights = table(["mount", "in Vault mode", "paths"], _rights())
-    return {"vault-mode.md": page("Vault mode", INTRODUCTION, *sections, CAPABILITIES, rights)}
+    return {"vault-mode.md": page("Vault mode", INTRODUCTION, "## Differences", changes, CAPABILITIES, rights)}
 
 
 def _row(change: Change) -> list[str]:

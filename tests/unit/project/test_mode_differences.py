@@ -7,11 +7,10 @@ from pathlib import Path
 
 from support.pytest_plugins.modes import DEFAULT_APIS
 
-from holdfast.core.vault_mode.changes import AGENT, CHANGES
+from holdfast.core.vault_mode.changes import CHANGES
 
 TESTS = Path(__file__).parents[2]
 MARKER = "pytest.mark.mode_difference"
-WITHOUT_GRPC_FORM = {"HEAD requests"}
 
 
 def markers() -> Iterator[tuple[ast.Call, ast.FunctionDef | ast.AsyncFunctionDef]]:
@@ -30,10 +29,8 @@ def test_each_row_is_tested_through_its_apis_and_through_grpc() -> None:
     for marker, test in markers():
         apis = ast.literal_eval(marker.keywords[0].value) if marker.keywords else DEFAULT_APIS
         names = {node.id for node in ast.walk(test) if isinstance(node, ast.Name)}
-        assert names & ({"applies", "is_covered"} if apis else {"vault_mode"}), f"{test.name} ignores its row"
+        assert names & {"applies", "is_covered"}, f"{test.name} ignores its row"
         for subject in marker.args:
             tested[ast.literal_eval(subject)].update(apis)
-    required = {change.subject: {*change.apis, *DEFAULT_APIS} for change in CHANGES if change not in AGENT}
-    required |= {change.subject: set() for change in AGENT}
-    required |= {subject: required[subject] - {"grpc"} for subject in WITHOUT_GRPC_FORM}
+    required = {change.subject: {*change.apis, *DEFAULT_APIS} for change in CHANGES}
     assert dict(tested) == required, f"mark a test with {MARKER}(SUBJECT, through=APIS)"
