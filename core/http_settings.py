@@ -25,7 +25,6 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.fields import Boolean, Texts
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-from holdfast.storage.feature_level import FeatureLevel
 
 _PREFIX, _NAME = ROOT.shared("http"), "settings"
 SETTINGS_PATH = f"{_PREFIX}/{_NAME}"
@@ -155,8 +154,6 @@ async def _read_header(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _audit_header(ctx: HandlerContext, view: StorageView) -> Response:
-    # An older leader would reject a forwarded request that carries headers.
-    (await view.feature_level()).require(FeatureLevel.V0_3, "auditing request headers")
     name = ctx.fields["header"].lower()
     if not _HEADER_NAME.fullmatch(name):
         raise InvalidArgument("the path must end with an HTTP header name", field="header")
@@ -189,7 +186,6 @@ async def _read_ui_header(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _set_ui_header(ctx: HandlerContext, view: StorageView) -> Response:
-    (await view.feature_level()).require(FeatureLevel.V0_4, "a custom header for the web UI")
     name, values = ctx.fields["header"].lower(), ctx.data["values"]
     if name.startswith("x-vault-"):
         raise InvalidArgument("X-Vault headers cannot be set: choose another name", field="header")

@@ -7,14 +7,13 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 _WRITES_MAX = 32
 
 
 class TableWrite(msgspec.Struct, frozen=True, array_like=True):
-    """One committed write of a table. Stored from feature level 8."""
+    """One committed write of a table."""
 
     replaced: int
     """The revision of the record that it replaced."""
@@ -26,8 +25,6 @@ async def note_write(
     txn: Transaction, path: str, writes: Sequence[TableWrite], before: Mapping[str, object], after: Mapping[str, object]
 ) -> tuple[TableWrite, ...]:
     """Return the notes for the next value of the table at a path. before, after: its entries by UUID."""
-    if await txn.feature_level() < FeatureLevel.V0_9:
-        return ()
     uuids = {uuid for uuid in before.keys() | after.keys() if before.get(uuid) != after.get(uuid)}
     if (revision := await txn.committed_revision(path)) is not None:
         return (*writes, TableWrite(revision, tuple(sorted(uuids))))[-_WRITES_MAX:]

@@ -19,7 +19,6 @@ from holdfast.core.plugin.helpers.candidate_index import BUILDING, COMPLETE, Can
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.walking import walk
 from holdfast.core.scheduling.throttle import REST_S
-from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import Report, checked_job
 from holdfast.storage.transaction import Transaction
@@ -100,10 +99,6 @@ class IndexBuilder:
         """Do the next step for a folder, and return whether none remains."""
         view = txn.view(folder.prefix)
         state = await view.get(folder.index.state_path)
-        if not compatibility.indexes_deadlines(await txn.feature_level()):
-            if state is not None:  # a secondary's local mounts can outlast its level
-                view.delete(folder.index.state_path)
-            return await self._commit(txn, folder)
         if state == COMPLETE:
             return True
         if state is not None:

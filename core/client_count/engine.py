@@ -13,7 +13,6 @@ from holdfast.core.client_count.store import stored_months
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.plugin import (
-    FeatureLevel,
     HandlerContext,
     Operation,
     OperationSpec,
@@ -121,7 +120,6 @@ async def _write_settings(ctx: HandlerContext, view: StorageView) -> Response:
         stored, enabled=ctx.data["enabled"] or stored.enabled, retention_months=min(months, RETENTION_MONTHS_MAX)
     )
     if settings.is_enabled:
-        (await view.feature_level()).require(FeatureLevel.V0_4, "counting clients")
         if not months:
             raise InvalidArgument("retention_months cannot be 0 while enabled", field="retention_months")
     elif stored.is_enabled:

@@ -11,7 +11,6 @@ from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_nam
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import (
-    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -125,7 +124,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
         return Response()
     is_reassigned = is_renamed or owner is None or canonical_id not in ("", owner.id, *owner.merged)
-    if is_reassigned and await view.feature_level() >= FeatureLevel.V0_9:
+    if is_reassigned:
         alias = msgspec.structs.replace(alias, assigned=ctx.now)
     entity = await _put(ctx, entities, owner, alias, canonical_id)
     if existing is not None and existing.site != alias.site:

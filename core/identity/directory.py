@@ -1,7 +1,7 @@
 """The identity store of one namespace, as seen by one request.
 
 entity/<id>                          the entity, with its aliases and the IDs of its groups
-entity-groups/<id>                   replaces the `groups` of a large entity record, from feature level 7
+entity-groups/<id>                   replaces the `groups` of a large entity record
 entity-name/<`name_key`>             the entity's ID
 moved/<id>                           the ID of the entity that this one was merged into
 alias/<id>                           the ID of the alias's entity
@@ -33,7 +33,7 @@ import msgspec
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.identity.sites import Site
-from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.internal.replicas import committed_revision
 from holdfast.core.plugin.names import Page, all_names, paced, scan, scan_sorted, select_names
@@ -75,10 +75,6 @@ class Directory:
         self.site = site
         self._view = view
         self._groups: dict[str, Group | None] = {}
-
-    async def feature_level(self) -> FeatureLevel:
-        """Return the cluster's feature level."""
-        return await self._view.feature_level()
 
     # --- entities
 
@@ -196,8 +192,7 @@ class Directory:
         """Write only the groups of a large entity if nothing else changes, so that a whole group fits in a batch."""
         path = f"entity/{entity.id}"
         if before is not None and len(await self._view.get(path) or b"") > _LARGE_BYTES:
-            keeps_rest = msgspec.structs.replace(before, groups=entity.groups) == entity
-            if keeps_rest and await self.feature_level() >= FeatureLevel.V0_8:
+            if msgspec.structs.replace(before, groups=entity.groups) == entity:
                 self._view.put(f"entity-groups/{entity.id}", " ".join(entity.groups).encode())
                 return
             if await self._view.get(f"entity-groups/{entity.id}") is not None:
@@ -209,7 +204,7 @@ class Directory:
     ) -> Stored:
         """Note since when only these attributes have changed, so that a failover takes nothing else for unsent."""
         revision: int | None = None
-        if await self.feature_level() >= FeatureLevel.V0_9 and (encoded := await self._view.get(path)) is not None:
+        if (encoded := await self._view.get(path)) is not None:
             stored = decode(encoded, type(record))
             ignored = {name: getattr(record, name) for name in (*memberships, "settings_revision")}
             if msgspec.structs.replace(stored, **ignored) == record:
@@ -385,8 +380,6 @@ class Directory:
             self._view.delete(path)
 
     async def _claim_name(self, kind: AliasKind, owner: Entity | Group) -> None:
-        if "/" in owner.name:  # older nodes would look for its index entry under another key
-            (await self.feature_level()).require(FeatureLevel.V0_4, 'a name of an entity or a group with "/"')
         conflict = f"{kind} name is already in use (ignoring case)"
         await self._claim(f"{kind}-name/{name_key(owner.name)}", owner.id, conflict)
 

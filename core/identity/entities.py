@@ -16,7 +16,6 @@ from holdfast.core.identity.records import MERGED_MAX, Entity, with_former_names
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -188,7 +187,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     changes |= fields.metadata_attributes(ctx.data["metadata"]) | fields.policy_attributes(ctx.data.get("policies"))
     entity = msgspec.structs.replace(entity, **changes)
     await effects.authorize_write(ctx, effects.WRITE_ENTITY, before, entity)
-    if before is not None and before.name != entity.name and await entities.feature_level() >= FeatureLevel.V0_7:
+    if before is not None and before.name != entity.name:
         entity = with_former_names(entity, [before.name])
     await entities.put_entity(entity, before)
     if before is not None and ctx.like_vault:

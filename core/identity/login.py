@@ -11,7 +11,7 @@ from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.names import is_displayable
 from holdfast.core.identity.records import Alias, Entity, GroupType
 from holdfast.core.identity.sites import Site
-from holdfast.core.plugin import FeatureLevel, Login, StorageView
+from holdfast.core.plugin import Login, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 log = structlog.stdlib.get_logger(__name__)
@@ -69,12 +69,12 @@ async def entity_of_login(
             metadata=dict(metadata),
             custom_metadata=dict(custom_metadata or {}),
             site=site.id if site else msgspec.UNSET,
-            assigned=now if await view.feature_level() >= FeatureLevel.V0_9 else msgspec.UNSET,
+            assigned=now,
         )
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
         entity = _with_updated_alias(existing, mount_accessor, name, dict(metadata), now)
-    if is_displayable(claimed_name) and await view.feature_level() >= FeatureLevel.V0_9:
+    if is_displayable(claimed_name):
         entity = _with_claimed_name(entity, mount_accessor, claimed_name)
     entity = await _with_external_groups(directory, entity, mount_accessor, groups)
     if entity != existing:

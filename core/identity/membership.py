@@ -12,12 +12,10 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import (
     ANCESTORS_MAX,
     GROUPS_OF_ENTITY_MAX,
-    GROUPS_OF_ENTITY_MAX_AT_LEVEL_1,
     MEMBER_GROUPS_MAX,
     Entity,
     Group,
 )
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.names import BATCH, paced
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -54,9 +52,6 @@ async def with_groups(directory: Directory, entity: Entity, *, join: Iterable[st
             f"an entity can be a direct member of at most {GROUPS_OF_ENTITY_MAX} groups, and this entity would be"
             f" in {len(groups)}: use nested groups instead"
         )
-    if len(groups) > GROUPS_OF_ENTITY_MAX_AT_LEVEL_1:
-        feature = f"an entity in over {GROUPS_OF_ENTITY_MAX_AT_LEVEL_1} groups"
-        (await directory.feature_level()).require(FeatureLevel.V0_3, feature)
     return msgspec.structs.replace(entity, groups=groups)
 
 

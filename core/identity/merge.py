@@ -16,7 +16,6 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import ALIASES_MAX, MERGED_MAX, Alias, Entity, with_former_names
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def merge(
@@ -52,9 +51,8 @@ async def merge(
         merged=merged,
         updated=now,
     )
-    if await directory.feature_level() >= FeatureLevel.V0_7:
-        entity = msgspec.structs.replace(entity, merged_names=_merged_names(into, others))
-        entity = with_former_names(entity, (name for source in others for name in source.former_names or ()))
+    entity = msgspec.structs.replace(entity, merged_names=_merged_names(into, others))
+    entity = with_former_names(entity, (name for source in others for name in source.former_names or ()))
     entity = await with_groups(directory, entity, join=[id_ for source in others for id_ in source.groups], leave=())
     for source in others:
         directory.drop_entity(source)

@@ -13,7 +13,6 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import MERGED_MAX, Entity
 from holdfast.core.identity.sites import Site
 from holdfast.core.mounts.scope import Scope
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -36,8 +35,6 @@ async def is_unknown(
     It may if the replicated identity store has no entity for any of the login's names and no group for any of its
     groups, so there is no restriction to bypass.
     """
-    if not compatibility.accepts_provisional_entities(await txn.feature_level()):
-        return False
     shared = Directory(txn.view(identity_prefix(scope)), site)
     for name in names:
         if await shared.entity_of_alias(accessor, name) is not None:

@@ -14,12 +14,6 @@ ALIASES_MAX = 64
 GROUPS_OF_ENTITY_MAX = 1000
 """The maximum number of groups of which an entity is a direct member."""
 
-GROUPS_OF_ENTITY_MAX_AT_LEVEL_1 = 64
-"""The limit on an entity's direct groups while the cluster may contain 0.2.0 nodes.
-
-That release rejects every change to the groups of an entity that has more, so a login could not leave a group.
-"""
-
 ANCESTORS_MAX = 32
 """The maximum number of ancestors of a group."""
 
@@ -55,9 +49,9 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     site: str | msgspec.UnsetType = msgspec.UNSET
     """The ID of the cluster that created the alias, if its mount has `local_aliases` (`sites.py`)."""
     claimed_name: str | msgspec.UnsetType = msgspec.UNSET
-    """The last `Login.claimed_name`, for display only (`names.py`). Stored from feature level 8."""
+    """The last `Login.claimed_name`, for display only (`names.py`)."""
     assigned: datetime | msgspec.UnsetType = msgspec.UNSET
-    """When an entity's alias was created, or a client last gave it another name, mount or entity. Stored from level 8.
+    """When an entity's alias was created, or a client last gave it another name, mount or entity.
 
     A merge does not count. Notifications compare it, so that a reversed change does not revive a subscription.
     """
@@ -84,15 +78,15 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[str, ...] = ()
     merged: tuple[str, ...] = ()
     merged_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """The names of the entities that were merged into it, which denials still match. Stored from feature level 6."""
+    """The names of the entities that were merged into it, which denials still match."""
     former_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """The names that it or a merged entity had before a rename, oldest first. Stored from feature level 6."""
+    """The names that it or a merged entity had before a rename, oldest first."""
     written_policies: tuple[str, ...] = ()
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False
     """Whether the client wrote empty metadata, which a read returns as an empty object instead of null."""
     settings_revision: int | msgspec.UnsetType = msgspec.UNSET
-    """Only its groups have changed since this storage revision. `Directory` sets it, from feature level 8."""
+    """Only its groups have changed since this storage revision. `Directory` sets it."""
     format: int = FORMAT
 
     def __repr__(self) -> str:
@@ -100,7 +94,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def with_former_names(entity: Entity, names: Iterable[str]) -> Entity:
-    """Return the entity with `names` as its most recent former names. The caller must check for feature level 6."""
+    """Return the entity with `names` as its most recent former names."""
     newest_first = dict.fromkeys(reversed([*(entity.former_names or ()), *names]))
     kept = tuple(newest_first)[:FORMER_NAMES_MAX]
     return msgspec.structs.replace(entity, former_names=kept[::-1] or msgspec.UNSET)

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import Alias, Entity, Group, with_former_names
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.names import paced, scan
@@ -141,8 +140,6 @@ async def _combine_entities(merge: Merge, directory: Directory, serving: Entity,
         settings_revision=serving.settings_revision,
         former_names=serving.former_names,
     )
-    if await directory.feature_level() < FeatureLevel.V0_7:
-        return merged
     known = serving.former_names or ()
     names = [*(other.former_names or ()), *([serving.name] if serving.name != other.name else [])]
     merged = with_former_names(merged, [name for name in names if name not in known])

@@ -19,7 +19,6 @@ from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     Integer,
     Operation,
@@ -36,7 +35,6 @@ from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
 from holdfast.core.tokens.store import entry_at
 from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
@@ -94,7 +92,6 @@ class ImportEngine:
         if state.phase is Phase.NONE:
             if not _SHA256.fullmatch(ctx.data["digest"]):
                 raise InvalidArgument("digest must be 64 lowercase hexadecimal digits", field="digest")
-            (await txn.feature_level()).require(FeatureLevel.V0_3, "importing a snapshot")
             if content := await find_content(txn):
                 raise FailedPrecondition(
                     f"a snapshot can be imported only into an empty cluster, and this cluster has {content}:"
@@ -102,11 +99,7 @@ class ImportEngine:
                 )
             dropping = (await mount_table(txn, ROOT)).dropping
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable({}, dropping).encode())  # removes the unused secret/
-            if compatibility.knows_vault_mode(await txn.feature_level()):
-                if strict := bool(ctx.data["strict_rules"]):
-                    (await txn.feature_level()).require(FeatureLevel.V0_5, "importing OpenBao's policies")
-                omits_unset = compatibility.stores_omission_of_unset_fields(await txn.feature_level())
-                store_vault_mode(txn, enabled=True, strict_rules=strict, omits_unset=omits_unset)
+            store_vault_mode(txn, enabled=True, strict_rules=bool(ctx.data["strict_rules"]), omits_unset=True)
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)
         if state.phase is not Phase.IMPORTING:
@@ -145,7 +138,6 @@ class ImportEngine:
 
     async def _deactivate(self, ctx: HandlerContext, view: StorageView) -> Response:
         txn, state = await self._prepare_change(ctx, view)
-        (await txn.feature_level()).require(FeatureLevel.V0_4, "deactivating a cluster")
         return _store(txn, msgspec.structs.replace(state, deactivated=state.deactivated or rfc3339(ctx.now)))
 
     async def _prepare_change(self, ctx: HandlerContext, view: StorageView) -> tuple[Transaction, ImportState]:

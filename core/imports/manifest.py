@@ -9,7 +9,6 @@ from holdfast.common.migration.versions import MANIFEST_KEY
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     Integer,
     Object,
@@ -66,10 +65,9 @@ async def _load(tree: StorageView, number: int) -> Manifest:
 async def _write(ctx: HandlerContext, tree: StorageView) -> Response:
     if not all(isinstance(detail, str) for detail in ctx.data["objects"].values()):
         raise InvalidArgument("the values of objects must be strings", field="objects")
-    if await tree.feature_level() >= FeatureLevel.V0_4:  # below it, the import proceeds without a manifest
-        source = {name: ctx.data[name] for name in ("source_cluster_id", "source_index", "source_time")}
-        page = Manifest(objects=dict(ctx.data["objects"]), more=ctx.data["more"], **source)
-        tree.put(f"{_PAGES}/{ctx.data['page']}", msgspec.msgpack.encode(page))
+    source = {name: ctx.data[name] for name in ("source_cluster_id", "source_index", "source_time")}
+    page = Manifest(objects=dict(ctx.data["objects"]), more=ctx.data["more"], **source)
+    tree.put(f"{_PAGES}/{ctx.data['page']}", msgspec.msgpack.encode(page))
     return Response()
 
 

@@ -1,6 +1,5 @@
 """Adopts a lease from a history that a restore or a failover replaced."""
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.leases import revocation_jobs, store
@@ -9,7 +8,6 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import scope_of_local
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -25,8 +23,7 @@ async def adopt_lease(serving: Transaction, lease: LeaseEntry) -> LeaseEntry | N
     known = await store.load(view, lease.id) or lease
     # With a generation that the serving history has not reached, it would survive the next revocation by prefix.
     generation = min(known.generation, await revocation_jobs.generation(view))
-    has_two_queues = compatibility.separates_revocation_queues(await serving.feature_level())
-    return replace(lease, generation=generation, explicit=lease.explicit if has_two_queues else UNSET)
+    return replace(lease, generation=generation)
 
 
 async def _is_mount_enabled(txn: Transaction, lease: LeaseEntry) -> bool:

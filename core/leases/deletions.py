@@ -20,7 +20,6 @@ from holdfast.core.plugin.obligations import Obligation
 from holdfast.core.plugin.periodic import PERIODIC_CALL_S
 from holdfast.core.plugin.removals import KeyPropagating, Removal, Removals
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
-from holdfast.storage import compatibility
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
 
@@ -156,8 +155,6 @@ async def _attempt_each(
 
 async def keep_deletions(deletions: Sequence[Deletion], problems: dict[str, str], txn: Transaction) -> list[str]:
     """Leave deletions to the revocation queue, and return warnings. Raises FollowUpFailed if that is impossible."""
-    if deletions and not compatibility.reads_obligations(await txn.feature_level()):
-        raise _unfinished_error(deletions, problems)
     warnings = []
     async for deletion in paced(deletions):
         queue = deletion.queue

@@ -12,7 +12,6 @@ from holdfast.core.leases import expiration
 from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
@@ -142,7 +141,9 @@ class EndedTokens:
         wrapped = f"{wrapping_prefix(scope)}/{token_hash}"
         if await txn.get(wrapped) is not None:  # a wrapping token that was never unwrapped
             txn.delete(wrapped)
-        await legacy_markers.remove_child_token_marker(view, token_hash)
+        marker = f"child-created/{token_hash}"  # data from below feature level 3 has one for each parent
+        if await view.get(marker) is not None:
+            view.delete(marker)
         view.delete(f"{self.queue}/{token_hash}")
         return True
 

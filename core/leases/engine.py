@@ -50,7 +50,6 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import PAGING, Limit, paced, select_names
 from holdfast.proto.errors import ENGINE_FAILURE, FailedPrecondition, InvalidArgument, NotFound
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 SYNC_MAX = 100
@@ -261,7 +260,7 @@ class LeasesEngine:
             return response
         is_awaited = _is_synchronous(ctx) and response.status != HTTPStatus.ACCEPTED
         names_leases = not is_token_prefix(ctx.fields["prefix"].strip("/"))
-        if is_awaited and names_leases and compatibility.answers_lease_queries(await txn.feature_level()):
+        if is_awaited and names_leases:
             return with_confirmation(response, others, prefix, mounts)
         return with_warning(ctx, response, others)
 

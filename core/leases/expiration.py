@@ -13,7 +13,6 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.scheduling.throttle import throttle
-from holdfast.storage import compatibility
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.inconsistency import (
     isolated,
@@ -74,7 +73,6 @@ async def mark(
     force: remove the leases even if their engines fail.
     is_explicit: False if they only follow a token's expiry.
     """
-    explicit = is_explicit and compatibility.separates_revocation_queues(await txn.feature_level())
     view = txn.view(LEASES_PREFIX)
     for count, lease_id in enumerate(ids, 1):
         await throttle(count)
@@ -86,14 +84,14 @@ async def mark(
         if entry is None or (before is not None and entry.generation >= before):
             continue
         stuck = again and entry.state is LeaseState.IRREVOCABLE
-        overtakes = explicit and entry.explicit is not True and not entry.tries and entry.due <= now
+        overtakes = is_explicit and entry.explicit is not True and not entry.tries and entry.due <= now
         if (
             entry.state is LeaseState.HELD
             or stuck
             or (overtakes and entry.is_outstanding())
             or (force and not entry.force)
         ):
-            store.mark_for_revocation(view, entry, now, force=force, explicit=explicit)
+            store.mark_for_revocation(view, entry, now, force=force, explicit=is_explicit)
 
 
 async def mark_postponed(txn: Transaction, now: datetime) -> None:

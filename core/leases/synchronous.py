@@ -10,7 +10,6 @@ from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.revocation import finish_revocation
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 _TIMED_OUT = "TimeoutError"
@@ -25,13 +24,12 @@ async def claim(hooks: LeaseHooks, txn: Transaction, ids: Sequence[str], now: da
     Commit this before `revoke_now`. Otherwise an interrupted request could leave a valid lease without a credential.
     """
     view = txn.view(LEASES_PREFIX)
-    explicit = compatibility.separates_revocation_queues(await txn.feature_level())
     has_claimed = False
     for lease_id in ids:
         entry = await store.load(view, lease_id)
         if entry is not None and entry.state is LeaseState.HELD and not hooks.in_view(entry):
             await hooks.check_allowed(txn, entry)
-            store.mark_for_revocation(view, entry, now + _CLAIM, explicit=explicit)
+            store.mark_for_revocation(view, entry, now + _CLAIM, explicit=True)
             has_claimed = True
     return has_claimed
 

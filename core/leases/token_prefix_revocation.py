@@ -6,8 +6,6 @@ delete the revoked ones. One scan serves every revocation that preceded it, and 
 
 token-cleanup/<namespace UUID>    the namespace's path: it has pending revocations
 token-cleanup-cursor              the scan's position. It is separate, so that a request never conflicts with a page
-
-Below feature level 3, see `token_prefix_scan.py`.
 """
 
 from collections.abc import Sequence
@@ -24,10 +22,8 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.tokens import global_store, revoked_prefixes
-from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.proto.errors import Conflict, OutcomeUnknown, Unavailable
-from holdfast.storage import compatibility
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
@@ -54,29 +50,19 @@ def is_token_prefix(prefix: str) -> bool:
 
 async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> Response:
     """Revoke the tokens created under a path prefix in the request's namespace. Count them if there are few."""
-    level = await txn.feature_level()
     mounts = await mounts_under(txn, ctx.scope.path + prefix) if "/" in prefix else {}
     canonical = [revoked_prefixes.canonical_path(uuid, inner) for uuid, inner in mounts.items()]
-    if not compatibility.checks_revoked_prefixes(level):
-        return await token_prefix_scan.revoke_tokens(ctx, txn, prefix, canonical)
     view = txn.view(tokens_prefix(ctx.scope))
     before = await revoked_prefixes.load(view)
     revoked = before.adding(prefix, canonical)
-    stored = revoked if compatibility.revokes_tokens_by_mount(level) else before.adding(prefix)
-    revoked_prefixes.save(view, stored)
+    revoked_prefixes.save(view, revoked)
     txn.view(LEASES_PREFIX).put(f"{_PENDING}/{_name(ctx.scope)}", ctx.scope.path.encode())
     found = await find_tokens(txn, ctx.scope, lambda entry: revoked.covers(entry) and not before.covers(entry))
     global_count = await txn.unchecked(global_store.count_below(txn, ctx.scope, prefix))
     response = Response() if found is None else count_response(len(found) + (global_count or 0))
     if global_count is not None:
         return msgspec.structs.replace(response, follow_up=partial(_revoke_global_keys, ctx.scope))
-    if stored == revoked:
-        return response
-
-    def is_missed(entry: TokenEntry) -> bool:
-        return revoked.covers(entry) and not stored.covers(entry)
-
-    return await token_prefix_scan.also_revoke(txn, ctx.scope, is_missed, response)
+    return response
 
 
 async def _revoke_global_keys(scope: Scope, commit: Commit) -> Sequence[str]:

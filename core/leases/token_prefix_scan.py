@@ -1,24 +1,21 @@
-"""Scans a namespace's tokens, and revokes them by prefix below feature level 3.
+"""Scans a namespace's tokens for `token_prefix_revocation.py`.
 
-Older nodes know only that a deleted token is invalid, so the request scans the tokens and deletes them before it
-responds. It also stores a job in the format of those releases, with which any leader finishes an interrupted scan.
+Data from below feature level 3 can have an interrupted revocation as a `TokensBelow` job, which `run_step` finishes.
 """
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from functools import partial
 
 import msgspec
 
-from holdfast.core.follow_up import Commit
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin import Response, StorageView
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.entries import TokenEntry
-from holdfast.core.tokens.revoked_prefixes import canonical_paths, is_below, is_revocable
+from holdfast.core.tokens.revoked_prefixes import is_below, is_revocable
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
 from holdfast.core.tokens.tidy import page
 from holdfast.storage.decoding import decode_record
@@ -27,19 +24,10 @@ from holdfast.storage.transaction import Transaction
 AT_ONCE_MAX = 400
 """The number of tokens that one transaction of a request examines."""
 
-REPEATED_PAGES_MAX = 32
-"""A request stops looking for successors of revoked tokens after this many pages, but scans at least twice."""
 
 _JOBS_PREFIX = "tokens-below"
-"""The storage prefix of token revocation jobs. It differs from that of lease jobs, so older leaders ignore them."""
+"""The storage prefix of `TokensBelow` jobs."""
 
-_CREATION_PATH = "auth/token"
-"""Below this path, a token can create an orphan that outlives it."""
-
-_STILL_CREATED = (
-    "tokens were still being created under this prefix, and the newest may be valid: deny their creation and revoke"
-    " again, or raise the feature level to 3"
-)
 
 Matches = Callable[[TokenEntry], bool]
 
@@ -85,29 +73,6 @@ async def revoke_page(txn: Transaction, scope: Scope, after: str, matches: Match
     return await _revoke(view, await txn.unchecked(_select(view, hashes, matches)), matches), after
 
 
-async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str, canonical: Sequence[str]) -> Response:
-    """Delete the tokens under a prefix: in this transaction if there are few, and otherwise in a follow-up."""
-    matches = partial(_was_created_below, prefix, canonical=canonical)
-    found = await find_tokens(txn, ctx.scope, matches)
-    if found is None:
-        job = f"{LEASES_PREFIX}/{_JOBS_PREFIX}/{ctx.random_bytes(12).hex()}"
-        txn.put(job, msgspec.msgpack.encode(TokensBelow(namespace=ctx.scope.path, prefix=prefix, until=ctx.now)))
-        return Response(follow_up=partial(_scan, ctx.scope, matches, job, repeats=_has_successors(prefix)))
-    response = count_response(await _revoke(txn.view(tokens_prefix(ctx.scope)), found, matches))
-    if not _has_successors(prefix):
-        return response
-    return msgspec.structs.replace(response, follow_up=partial(_scan, ctx.scope, matches, "", repeats=True))
-
-
-async def also_revoke(txn: Transaction, scope: Scope, matches: Matches, response: Response) -> Response:
-    """At feature level 3, delete the tokens that only a canonical prefix covers, before a response is sent."""
-    found = await find_tokens(txn, scope, matches)
-    if found is None:
-        return msgspec.structs.replace(response, follow_up=partial(_scan, scope, matches, "", repeats=False))
-    await _revoke(txn.view(tokens_prefix(scope)), found, matches)
-    return response
-
-
 async def run_step(txn: Transaction) -> bool:
     """Process one page of a stored job. Return whether there was one."""
     view = txn.view(LEASES_PREFIX)
@@ -116,10 +81,10 @@ async def run_step(txn: Transaction) -> bool:
         return False
     name = f"{_JOBS_PREFIX}/{names[0]}"
     if (job := decode_record(await view.get(name), TokensBelow, "a token revocation job's record")) is None:
-        return True  # its request has just finished
+        return True  # it was deleted after the listing
 
     def matches(entry: TokenEntry) -> bool:
-        return entry.created <= job.until and _was_created_below(job.prefix, entry)
+        return entry.created <= job.until and is_revocable(entry) and is_below(entry.path, job.prefix)
 
     scope = (await stored_namespaces(txn)).scope(job.namespace)
     if scope is not None and (after := (await revoke_page(txn, scope, job.after, matches))[1]):
@@ -127,38 +92,6 @@ async def run_step(txn: Transaction) -> bool:
     else:
         view.delete(name)
     return True
-
-
-async def _scan(scope: Scope, matches: Matches, job: str, commit: Commit, *, repeats: bool) -> Sequence[str]:
-    """Delete all matching tokens, then the job, if any. Return warnings.
-
-    repeats: a token that the scan has not reached can create a successor behind it, so scan until none is found.
-    """
-    scans = pages = 0
-    found = True
-    while found and (scans < 2 or pages < REPEATED_PAGES_MAX):
-        scans, after, found = scans + 1, "", False
-        while True:
-            count, after = await commit(partial(revoke_page, scope=scope, after=after, matches=matches))
-            pages, found = pages + 1, found or (count > 0 and repeats)
-            if not after:
-                break
-
-    async def delete_job(txn: Transaction) -> None:
-        txn.delete(job)
-
-    if job:
-        await commit(delete_job)
-    return (_STILL_CREATED,) if found else ()
-
-
-def _has_successors(prefix: str) -> bool:
-    return is_below(prefix, _CREATION_PATH) or is_below(_CREATION_PATH, prefix)
-
-
-def _was_created_below(prefix: str, entry: TokenEntry, canonical: Sequence[str] = ()) -> bool:
-    is_below_canonical = any(is_below(path, other) for path in canonical_paths(entry) for other in canonical)
-    return is_revocable(entry) and (is_below(entry.path, prefix) or is_below_canonical)
 
 
 async def _select(view: StorageView, hashes: Sequence[str], matches: Matches) -> list[str]:

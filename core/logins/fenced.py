@@ -10,7 +10,7 @@ from datetime import datetime
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.logins.token_issue import resolve_entity, token_type
-from holdfast.core.plugin import FeatureLevel, Login, TokenType
+from holdfast.core.plugin import Login, TokenType
 from holdfast.storage.transaction import Transaction
 
 
@@ -19,8 +19,6 @@ async def resolve_unstored_identity(
 ) -> EntityPolicies | None:
     """Return the identity for a login's token to carry, or None if it needs or supports none. Writes nothing."""
     if token_type(login, at.mount) is not TokenType.BATCH:
-        return None
-    if await txn.feature_level() < FeatureLevel.V0_7:  # the request may have come through a node that cannot decode it
         return None
     # With random IDs, each request would be another client in quotas and client counts.
     derive_id = hashlib.shake_256(f"{at.mount.accessor}/{login.alias}".encode()).digest

@@ -16,7 +16,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.mounts.undeclared_parameters import requests_nothing
 from holdfast.core.mounts.vault_parameters import Rejected
-from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.managed_keys import FOLDER, NAME_PATTERN, Registration, decode_registration
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.records import save
@@ -68,7 +68,6 @@ class ManagedKeysEngine:
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = await self._authorize(ctx, view)
-        (await view.feature_level()).require(FeatureLevel.V0_9, "a managed key")
         if requests_nothing(_NO_KEY, name):
             raise InvalidArgument("managed_key_name reads false and zero as no key: choose another name", field="name")
         stored = decode_registration(await view.get(name))

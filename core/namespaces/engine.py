@@ -27,14 +27,13 @@ from holdfast.core.namespaces.table import (
     DEPTH_MAX,
     NAME_BYTES_MAX,
     NAMESPACES_MAX,
-    NAMESPACES_MAX_AT_LEVEL_1,
     TABLE_PATH,
     Namespace,
     Namespaces,
     build_next_namespaces,
     stored_namespaces,
 )
-from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Json, Text
 from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map
 from holdfast.core.plugin.helpers.times import rfc3339
@@ -235,8 +234,6 @@ async def _add(ctx: HandlerContext, txn: Transaction, table: Namespaces, path: s
     parent = await _parent_for(txn, table, path)
     if len(table.by_path) >= NAMESPACES_MAX:
         raise FailedPrecondition(f"the limit of {NAMESPACES_MAX} namespaces is reached: delete one first")
-    if len(table.by_path) >= NAMESPACES_MAX_AT_LEVEL_1:
-        (await txn.feature_level()).require(FeatureLevel.V0_3, f"having over {NAMESPACES_MAX_AT_LEVEL_1} namespaces")
     created = Namespace(id=namespace_id, uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)))
     about = NamespaceMetadata(
         created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {})

@@ -23,8 +23,6 @@ TABLE_PATH = ROOT.shared(TABLE_NAME)
 NAMESPACES_MAX = 10_000
 """The maximum number of non-root namespaces."""
 
-NAMESPACES_MAX_AT_LEVEL_1 = 1000
-"""The limit on namespaces while the cluster may contain 0.2.0 nodes, whose background jobs ignore any beyond it."""
 
 DEPTH_MAX = 8
 """The maximum nesting depth below the root."""

@@ -19,7 +19,7 @@ from holdfast.core.network.rules import (
     address_of,
     check_fits,
 )
-from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
@@ -203,10 +203,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     else:
         in_force = None if before is None else before.allowed
         rule = NetworkRule(path=path, allowed=in_force, staged=cidrs, description=ctx.data["description"])
-    if before is not None:
-        rule = msgspec.structs.replace(rule, created=before.created)
-    elif await view.feature_level() >= FeatureLevel.V0_8:
-        rule = msgspec.structs.replace(rule, created=ctx.now)
+    rule = msgspec.structs.replace(rule, created=ctx.now if before is None else before.created)
     return _put(ctx, view, stored, {**stored.rules, name: rule})
 
 

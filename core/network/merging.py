@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from holdfast.core.network.guard import RULES_NAME
 from holdfast.core.network.rules import NetworkRules, check_fits
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
 
 _BREAK_GLASS = ""
@@ -55,8 +54,7 @@ async def _merge(merge: Merge) -> None:
             is_permitted = merge.propose_addition(Origin(RULES_NAME, other.created))
         else:
             is_permitted = merge.propose(Step.CONFIGURE, "the primary has another version, which may be newer")
-        has_times = await merge.serving.feature_level() >= FeatureLevel.V0_8
-        rules[merge.name] = other if has_times else replace(other, created=UNSET)
+        rules[merge.name] = other
     if is_permitted:
         merge.serving.put(RULES_NAME, replace(stored, rules=rules).encode())
 

@@ -13,7 +13,6 @@ from holdfast.core.imports.state import check_activated
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.notifications import destinations, payloads, receivers, transport
-from holdfast.core.notifications.filters import selects_type
 from holdfast.core.notifications.messages import ITEM_TYPES, TEST, Format, Message
 from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN, Ownership, check_owners_rights
 from holdfast.core.notifications.records import (
@@ -32,7 +31,6 @@ from holdfast.core.notifications.rights import OwnerRights
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -166,18 +164,14 @@ class NotificationsEngine:
     async def _write(self, ctx: HandlerContext, tree: StorageView) -> Response:
         assert isinstance(tree, Transaction)
         await _check_named(ctx)
-        level = await tree.feature_level()
-        level.require(FeatureLevel.V0_8, "a notification subscription")
-        if ctx.data["authorization"] or ctx.data["remove_authorization"]:
-            level.require(FeatureLevel.V0_9, "a subscription's authorization")
         before = await _find(ctx, tree)
-        subscription = self._apply_settings(ctx, before or await self._create(ctx, tree), level)
+        subscription = self._apply_settings(ctx, before or await self._create(ctx, tree))
         subscription = await receivers.apply_receiver(ctx, tree, subscription)
         if ctx.data["url"]:  # no receiver gets messages under another user's rights
             subscription = await self._ownership.assign(ctx, tree, subscription)
         elif before is not None and (before.types, before.paths) != (subscription.types, subscription.paths):
             check_owners_rights(ctx, before.owner)
-        await _save(ctx, tree, subscription)
+        _save(ctx, tree, subscription)
         has_filter = ctx.data["types"] is not None or ctx.data["paths"] is not None
         warnings = await self._ownership.list_warnings(subscription) if ctx.data["url"] or has_filter else ()
         if ctx.data["url"] and subscription.needs_token:  # only then is the caller's token the owner's
@@ -208,7 +202,7 @@ class NotificationsEngine:
             key=ctx.random_bytes(payloads.KEY_BYTES),
         )
 
-    def _apply_settings(self, ctx: HandlerContext, subscription: Subscription, level: FeatureLevel) -> Subscription:
+    def _apply_settings(self, ctx: HandlerContext, subscription: Subscription) -> Subscription:
         for field in ("types", "paths"):
             if (globs := ctx.data[field]) is not None:
                 if any(len(glob) > _GLOB_CHARS_MAX for glob in globs):
@@ -221,8 +215,6 @@ class NotificationsEngine:
                 ' must spell out the part before the "/", as in database/*',
                 field="types",
             )
-        if ctx.data["types"] and any(selects_type(subscription, one) and not matches_type(one, "*") for one in known):
-            level.require(FeatureLevel.V0_9, "a subscription to rotations, renewals or reminders")
         if any(glob.startswith("/") or glob.endswith("/") for glob in subscription.paths):
             raise InvalidArgument('a path must not begin or end with "/": write a folder as FOLDER/*', field="paths")
         if ctx.data["format"]:
@@ -279,19 +271,18 @@ async def _rotate(ctx: HandlerContext, tree: StorageView) -> Response:
         previous_key=before.key if overlap else b"",
         previous_key_expires=ctx.now + overlap if overlap else None,
     )
-    await _save(ctx, tree, rotated)
+    _save(ctx, tree, rotated)
     return Response(data={"signing_secret": payloads.encode_secret(rotated.key)})
 
 
 async def _skip(ctx: HandlerContext, tree: StorageView) -> Response:
     """The request names a place in the queue, so that it skips no other message if the first has arrived meanwhile."""
     await _check_named(ctx)
-    (await tree.feature_level()).require(FeatureLevel.V0_9, "skipping a message")
     subscription = await _get(ctx, tree)
     progress = await _load_progress(tree, subscription)
     if not (progress.error and progress.waiting):
         raise FailedPrecondition("no waiting message has failed, so none was skipped: see `holdfast notification read`")
-    await _save(ctx, tree, replace(subscription, skip_after=progress.done))
+    _save(ctx, tree, replace(subscription, skip_after=progress.done))
     return Response()
 
 
@@ -322,10 +313,8 @@ async def _get(ctx: HandlerContext, tree: StorageView) -> Subscription:
     return subscription
 
 
-async def _save(ctx: HandlerContext, tree: StorageView, subscription: Subscription) -> None:
-    if await tree.feature_level() >= FeatureLevel.V0_9:
-        subscription = replace(subscription, updated=ctx.now)
-    records.save(tree, subscription.storage_path, subscription)
+def _save(ctx: HandlerContext, tree: StorageView, subscription: Subscription) -> None:
+    records.save(tree, subscription.storage_path, replace(subscription, updated=ctx.now))
 
 
 async def _load_progress(tree: StorageView, subscription: Subscription) -> Progress:

@@ -22,7 +22,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table, mount_table
 from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.records import Subscription
-from holdfast.core.plugin import Engine, FeatureLevel, LoginDenied
+from holdfast.core.plugin import Engine, LoginDenied
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers import holder_credentials
 from holdfast.core.plugin.helpers.imported import IMPORTED
@@ -148,8 +148,6 @@ class OwnerLogins:
             policies=tuple(policy for policy in entry.policies if policy != DEFAULT_POLICY),
             is_direct=entry is caller.token and IMPORTED not in facts,
         )
-        if await txn.feature_level() < FeatureLevel.V0_9:
-            return login
         account = await self._load_account(txn, caller.scope, mount, login)
         is_imported = IMPORTED in facts  # its role was then created by the import
         if account.created is not None and account.created > entry.created and not is_imported:
@@ -180,7 +178,7 @@ class OwnerLogins:
         if current is None:
             # The hook gives no reason. If it found all that it read, its user still exists, and may only be locked.
             is_deleted = hooks.account_of_login is None and _count_missing_records(txn) > missing_before
-            return Loss.PLUGIN_USER if is_deleted and await txn.feature_level() >= FeatureLevel.V0_9 else Loss.LOGIN
+            return Loss.PLUGIN_USER if is_deleted else Loss.LOGIN
         if not set(current.policies).issuperset(login.policies):
             return Loss.LOGIN
         if login.is_direct and not contained(address, current.bound_cidrs):

@@ -17,7 +17,7 @@ from holdfast.core.notifications.records import POSITION, SUBSCRIPTIONS, Positio
 from holdfast.core.notifications.senders import Senders
 from holdfast.core.notifications.services import Services
 from holdfast.core.notifications.tail import Tail
-from holdfast.core.plugin import FeatureLevel, records
+from holdfast.core.plugin import records
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.inconsistency import checked
 from holdfast.storage.transaction import Transaction
@@ -173,7 +173,7 @@ class Notifier:
         """Keep the writes that follow the stored position, and return whether a leader has anything to do."""
         txn = self._services.transaction()
         is_needed = bool(await txn.list(SUBSCRIPTIONS, limit=1)) or await txn.probe(POSITION)
-        if not is_needed or await txn.feature_level() < FeatureLevel.V0_8:
+        if not is_needed:
             if self._services.runtime.monotonic() >= self._prepared_until_s:
                 self._tail.stop()
             return False
@@ -200,7 +200,6 @@ class Notifier:
             return IDLE_S
         txn = self._services.transaction()
         may_send = await checked(txn, is_activated(txn), self._services.runtime.on_inconsistent)
-        term.outbox.level = await txn.feature_level()
         if self._term is not term:
             return 0.0
         if may_send:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.notifications.messages import GAP, AnnouncedItem, AttentionItem, GapReason, Message
 from holdfast.core.notifications.records import ANNOUNCED, MESSAGES, PROGRESS, Progress
-from holdfast.core.plugin import FeatureLevel, records
+from holdfast.core.plugin import records
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
@@ -52,8 +52,6 @@ class Outbox:
         self.announced: dict[str, AnnouncedItem] = {}
         self.is_urgent = False
         """Whether there is a new message or gap to store. Other changes can wait."""
-        self.level = FeatureLevel.V0_8
-        """The cluster's feature level. The notifier keeps it current."""
         self._runtime = runtime
         self._counts = counts
         self._messages: dict[int, Message] = {}
@@ -77,7 +75,6 @@ class Outbox:
 
     async def load(self, txn: Transaction, subscription_ids: Collection[str]) -> None:
         """Read the stored state. A record that cannot be read is deleted, and becomes a gap."""
-        self.level = await txn.feature_level()
         self.progress = await self._load_folder(txn, PROGRESS, Progress)
         self.announced = await self._load_folder(txn, ANNOUNCED, AnnouncedItem)
         messages = {int(name): one for name, one in (await self._load_folder(txn, MESSAGES, Message)).items()}
@@ -185,7 +182,7 @@ class Outbox:
     def set_warnings(self, subscription_id: str, warnings: tuple[str, ...]) -> None:
         """Record why a subscription's owner would get nothing that a filter selects."""
         progress = self.progress.get(subscription_id)
-        if progress is not None and progress.warnings != warnings and self.level >= FeatureLevel.V0_9:
+        if progress is not None and progress.warnings != warnings:
             self._update(subscription_id, warnings=warnings)
 
     def list_unstored(self, *, with_counts: bool = True) -> Unstored:
@@ -243,7 +240,7 @@ class Outbox:
         progress = replace(
             self.progress[subscription_id],
             waiting=len(self._queues[subscription_id]),
-            has_failed_message=subscription_id in self._unproven and self.level >= FeatureLevel.V0_9,
+            has_failed_message=subscription_id in self._unproven,
             **changes,
         )
         self.progress[subscription_id] = progress

@@ -10,7 +10,6 @@ from holdfast.core.notifications.records import DESTINATIONS, Destinations, Subs
 from holdfast.core.outbound.tls_contexts import TlsSettings, shared_context
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -81,15 +80,11 @@ async def read_destinations(ctx: HandlerContext, tree: StorageView) -> Response:
 async def write_destinations(ctx: HandlerContext, tree: StorageView) -> Response:
     """Handle a write of `config`. A host that is no longer allowed also leaves `proxied_hosts`."""
     _require_root(ctx)
-    level = await tree.feature_level()
-    level.require(FeatureLevel.V0_8, "allowing a notification destination")
     stored = await load_destinations(tree)
     if ctx.data["allowed_hosts"] is not None:
         stored = replace(stored, hosts=destinations.parse_hosts(ctx.data["allowed_hosts"]))
     if ctx.data["allowed_networks"] is not None:
         stored = replace(stored, networks=tuple(ctx.data["allowed_networks"]))
-    if ctx.data["proxied_hosts"]:
-        level.require(FeatureLevel.V0_9, "proxied_hosts")
     if ctx.data["proxied_hosts"] is None:
         proxied = destinations.select_allowed(stored, stored.proxied_hosts)
     else:

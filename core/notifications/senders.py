@@ -25,7 +25,7 @@ from holdfast.core.notifications.services import Services
 from holdfast.core.outbound.breaker import PROBE_INTERVAL_S
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.plugin import FeatureLevel, records
+from holdfast.core.plugin import records
 from holdfast.proto.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.inconsistency import checked
 from holdfast.storage.transaction import Transaction
@@ -236,7 +236,7 @@ class Senders:
         consensus = self._services.consensus
         txn = self._services.transaction()
         current = await self._read_subscription(txn, sent)
-        if current.url != sent.url or await txn.feature_level() < FeatureLevel.V0_9:
+        if current.url != sent.url:
             return False
         records.save(txn, current.storage_path, replace(current, is_paused=True, is_gone=True))
         return isinstance(await consensus.propose(txn.batch(), timeout_s=_CONSENSUS_TIMEOUT_S), Applied)

@@ -19,7 +19,6 @@ from holdfast.core.notifications.outbox import Outbox
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.review import review_owners
 from holdfast.core.notifications.rights import OwnerRights
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason
 from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.plugin.names import paced
@@ -80,7 +79,6 @@ class Survey:
         room = ITEMS_MAX - len(outbox.announced)
         txn = self.transaction()
         txn.on_skipped = self.runtime.on_inconsistent
-        has_details = await self._stores_details()
         steps = 0
         async for scan in self._list_scans(txn, subscriptions, reports, unchecked):
             async for _, items in scan.run(txn):
@@ -89,7 +87,7 @@ class Survey:
                 for one in items:
                     if one.reason is Reason.UNCHECKED:
                         unchecked.bases.add(scan.base)
-                    item = _to_record(scan, one, has_details=has_details)
+                    item = _to_record(scan, one)
                     if (digest := item.digest) in outbox.announced:
                         found[digest] = item
                     elif room > 0 and any(selects_item(subscription, item) for subscription in subscriptions):
@@ -130,7 +128,6 @@ class Survey:
         """A chat reads a removal as "all is well", so it gets none while the object has another item."""
         by_id = {one.id: one for one in subscriptions if selects_type(one, REMOVED)}
         reasons = {item.object_key: item.reason for item in items.values()}
-        has_details = await self._stores_details()
         async for digest, announced in paced(list(outbox.announced.items())):
             item = announced.item
             if digest in items or unchecked.may_hide(item):
@@ -138,7 +135,7 @@ class Survey:
             recipients = [by_id[one] for one in announced.recipients if one in by_id and selects_item(by_id[one], item)]
             if (remaining := reasons.get(item.object_key)) is not None:
                 recipients = [one for one in recipients if one.message_format is Format.STANDARD]
-                item = replace(item, remaining_reason=remaining if has_details else None)
+                item = replace(item, remaining_reason=remaining)
             outbox.add(self._to_message(REMOVED, item), await self._omit_denied(recipients, entitled, item))
             outbox.set_announced(item, ())
 
@@ -189,25 +186,21 @@ class Survey:
         """Return the IDs of those who may still see an item. For a suspended owner, the sender decides later."""
         return [one.id for one in informed if one.id not in entitled or await self.rights.select_visible(one, [item])]
 
-    async def _stores_details(self) -> bool:
-        return await self.transaction().feature_level() >= FeatureLevel.V0_9
-
     def _to_message(self, message_type: str, item: AttentionItem) -> Message:
         return Message(id=self.runtime.random_bytes(16).hex(), type=message_type, time=self.runtime.now(), item=item)
 
 
-def _to_record(scan: Scan, item: Item, *, has_details: bool) -> AttentionItem:
-    record = AttentionItem(
+def _to_record(scan: Scan, item: Item) -> AttentionItem:
+    return AttentionItem(
         base=scan.base,
         path=item.subject.path,
         kind=item.subject.kind,
         revealed_by=item.subject.revealed_by,
         reason=item.reason,
         due=item.due,
+        name=item.name,
+        reminder_days=_find_reminder(item, scan.context.now),
     )
-    if not has_details:
-        return record
-    return replace(record, name=item.name, reminder_days=_find_reminder(item, scan.context.now))
 
 
 def _find_reminder(item: Item, now: datetime) -> int | None:

@@ -10,7 +10,6 @@ from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.pipeline.call import Admitted, Evaluated
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.internal.hooks import hooks_by_type
-from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keys import KeyClass, segment_at
 from holdfast.storage.transaction import Savepoint, Transaction
@@ -34,8 +33,6 @@ class Deferral:
         mount = admitted.route.mount
         context = admitted.context
         if mount is None or mount.local or evaluated.intent is not None or not self._folders.get(mount.type):
-            return
-        if not compatibility.sends_deferred_writes(await txn.feature_level()):
             return
         folder = f"{admitted.route.view_prefix}/{self._folders[mount.type]}"
         above = txn.physical(folder)

@@ -150,7 +150,7 @@ class Dispatcher:
                 raise NotLeader("this node is not the leader", details={"leader_id": leader_id})
             elif not leader_id:
                 raise NoLeader("no leader is known: an election is in progress or quorum is lost; retry the request")
-            elif may_submit and not self._is_forwarding_faster(call) and await self.link.can_submit():
+            elif may_submit and not self._is_forwarding_faster(call) and self.link.can_submit():
                 call.is_remote = True
                 try:
                     return await self.commit(call, self.remote, begun)

@@ -12,7 +12,6 @@ from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import NoLeader, OutcomeUnknown
-from holdfast.storage import compatibility
 
 
 class Submitter(Protocol):
@@ -41,10 +40,9 @@ class LeaderLink:
         """Whether this cluster is a secondary."""
         return self._intake.role().is_secondary
 
-    async def can_submit(self) -> bool:
-        """Return whether another node's leader would consider a batch of this node."""
-        txn = self._intake.committer.transaction()
-        return self._submitter is not None and compatibility.accepts_batches(await txn.feature_level())
+    def can_submit(self) -> bool:
+        """Return whether this process can send a batch to another node's leader."""
+        return self._submitter is not None
 
     async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
         """Have the leader order a batch of this process or of one of its workers. Raises Sealed and OutcomeUnknown.
@@ -55,7 +53,7 @@ class LeaderLink:
         leader_id = self._intake.consensus.leader_id()
         if leader_id == self._intake.node_id:
             return await self.receiver.receive(leader_id, submission)
-        if not leader_id or self._submitter is None or not await self.can_submit():
+        if not leader_id or self._submitter is None:
             return REJECTED
         sending = self._submitter.submit(leader_id, submission, timeout_s)
         return await (self._until_leader_changes(leader_id, sending) if is_retried else sending)
@@ -64,9 +62,6 @@ class LeaderLink:
         """Forward a whole request once. Raises as `Forwarder.forward`."""
         request = call.request
         intake = self._intake
-        if request.unique_name:
-            level = await intake.committer.transaction().feature_level()
-            request = msgspec.structs.replace(request, unique_name=compatibility.accepts_unique_names(level))
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
         forwarder = self._forwarder
         is_authorization = call.kind is CallKind.AUTHORIZATION

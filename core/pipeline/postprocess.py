@@ -40,7 +40,6 @@ from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.validity import load_valid_token
 from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 # A lease is stored in the transaction of the request that created it, so both commit or neither does.
@@ -100,7 +99,7 @@ async def register(
         token=token,
         token_expires_at=own_end,
         auth_mount=own_mount,
-        entity_id=holder.entity_id if await txn.feature_level() >= FeatureLevel.V0_9 else msgspec.UNSET,
+        entity_id=holder.entity_id,
         renewable=lease.renewable,
         private=private_bytes(lease, mount.type),
         unconfirmed_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if is_unconfirmed else None,

@@ -24,7 +24,6 @@ from holdfast.core.plugin.internal.contract import (
     Handler,
     HandlerContext,
     LoginDenied,
-    LoginRefused,
     OperationSpec,
     PathSpec,
     StorageView,
@@ -48,7 +47,6 @@ from holdfast.storage.redacted import Redacted
 
 __all__ = [
     "MALFORMED",
-    "Act",
     "Base64",
     "Boolean",
     "Caller",
@@ -66,7 +64,6 @@ __all__ = [
     "Json",
     "Login",
     "LoginDenied",
-    "LoginRefused",
     "NewLease",
     "Object",
     "Operation",
@@ -80,11 +77,7 @@ __all__ = [
     "StorageView",
     "StoredField",
     "StoredJson",
-    "StoredMember",
     "Text",
     "Texts",
     "TokenType",
 ]
-
-Act, StoredMember = SideEffect, StoredField
-"""The names in releases up to 0.3.0."""

@@ -92,12 +92,8 @@ class Folder[R: Record]:
         data = self.to_response(ctx.fields[self._capture], record)
         return Response(data=with_nulls(data, record, like_vault=ctx.like_vault))
 
-    def to_response(self, name: str, record: R) -> dict[str, Any]:
+    def to_response(self, name: str, record: R) -> dict[str, Any]:  # noqa: ARG002
         """Return the response data for a record: by default, all its fields."""
-        return self.shown(name, record)
-
-    def shown(self, name: str, record: R) -> dict[str, Any]:  # noqa: ARG002
-        """Return all fields of a record. Plug-ins written for 0.2.0 override this method instead of `to_response`."""
         return record_fields(record)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -137,7 +133,3 @@ def record_fields(record: Any) -> dict[str, Any]:
     fields = msgspec.structs.asdict(record)
     del fields["format"]
     return {key: list(value) if isinstance(value, tuple) else value for key, value in fields.items()}
-
-
-members = record_fields
-"""The name in release 0.3.0."""

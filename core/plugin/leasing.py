@@ -13,7 +13,6 @@ from typing import Any, Protocol
 
 from holdfast.core.mounts.table import BinaryPlugin
 from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.internal.aliases import field_aliases
 from holdfast.core.plugin.internal.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.request import NewLease
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
@@ -28,7 +27,6 @@ PRIVATE_BYTES_MAX = 16 * 1024
 """The maximum size of a lease's private data, in bytes of JSON."""
 
 
-@field_aliases(ends="expires_at")
 @dataclass(frozen=True)
 class LeaseContext:
     """A lease, as passed to the hooks of the engine that issued it.

@@ -22,9 +22,6 @@ from holdfast.core.plugin.forms import After
 from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.proto.errors import NotFound
 
-NAMES_MAX = 10_000
-"""The largest page of keys for a plug-in that declares the deprecated `LIST` paging parameters."""
-
 BATCH = 100
 """How many names are read, or processed, in one turn of the event loop."""
 
@@ -56,11 +53,6 @@ PAGING: Mapping[str, Field] = {
 }
 """The parameters of a LIST operation."""
 
-LIST: Mapping[str, Field] = {
-    **PAGING,
-    "limit": Limit("The maximum number of keys to return, up to 10,000.", ceiling=NAMES_MAX, default=NAMES_MAX),
-}
-"""Deprecated: use PAGING. For released plug-ins, which rely on `limit` always being a number."""
 
 Source = Callable[[str], AsyncGenerator[str]]
 """Yields the keys of a list in storage order, starting after the given key ("" for the beginning)."""

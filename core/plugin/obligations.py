@@ -16,7 +16,6 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import scan
-from holdfast.storage import compatibility
 from holdfast.storage.decoding import FORMAT
 
 FOLDER = "~obligations"
@@ -47,20 +46,18 @@ class Obligation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LegacyQueue(Protocol):
-    """Encodes obligations as the records of release 0.6.0. Remove `save` with feature level 5."""
+    """Reads the obligations that a plugin stored in its own format, below feature level 6."""
 
     async def names(self, view: StorageView, /) -> Collection[str]: ...
 
     async def load(self, view: StorageView, name: str, /) -> Obligation | None: ...
-
-    async def save(self, view: StorageView, name: str, obligation: Obligation, /) -> None: ...
 
     async def delete(self, view: StorageView, name: str, /) -> None: ...
 
 
 @dataclass(frozen=True)
 class ObligationStore:
-    """A plugin's obligations. Both formats are read, and a write from feature level 6 migrates its record."""
+    """A plugin's obligations. Both formats are read, and a write migrates its record."""
 
     plugin: str
     """The plugin's type, after "auth/" for an auth method."""
@@ -91,10 +88,7 @@ class ObligationStore:
     async def save(self, view: StorageView, name: str, obligation: Obligation) -> None:
         """Store or replace an obligation. name: one path segment."""
         await self.cancel(view, name)
-        if self.legacy is None or compatibility.reads_obligations(await view.feature_level()):
-            put_obligation(view, name, msgspec.structs.replace(obligation, plugin=self.plugin))
-        else:
-            await self.legacy.save(view, name, obligation)
+        put_obligation(view, name, msgspec.structs.replace(obligation, plugin=self.plugin))
 
     async def cancel(self, view: StorageView, name: str) -> None:
         """Delete an obligation, if it exists."""

@@ -27,17 +27,13 @@ from typing import Any
 from holdfast.common.tasks import shield
 from holdfast.core.deadline import Deadline
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.plugin.internal.aliases import field_aliases
 from holdfast.core.request import SideEffect
 from holdfast.proto.errors import HoldfastError
 
 __all__ = [
-    "ACT_S",
     "CONFIRMED_S",
     "LATE_S",
     "SIDE_EFFECT_S",
-    "Act",
-    "ActContext",
     "Deadline",
     "LoginRejected",
     "NothingDone",
@@ -66,7 +62,6 @@ clock skew.
 """
 
 
-@field_aliases(lease_ends="lease_expires_at")
 @dataclass(frozen=True)
 class SideEffectContext:
     """The argument of `SideEffect.do`.
@@ -77,10 +72,6 @@ class SideEffectContext:
 
     until: Deadline
     lease_expires_at: datetime | None = None
-
-
-Act, ActContext, ACT_S = SideEffect, SideEffectContext, SIDE_EFFECT_S
-"""The names in releases up to 0.3.0."""
 
 
 class OptionalSideEffect(SideEffect, frozen=True, kw_only=True):

@@ -11,7 +11,6 @@ from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.records import decoded, find, save
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
 
 KINDS = ("auth", "database", "secret")
 FOLDER = "plugins"
@@ -169,7 +168,6 @@ def validated(entry: Entry) -> Entry:
 async def register(tree: StorageView, entry: Entry) -> None:
     """Add or replace an entry, without looking at its file. Raises InvalidArgument and FailedPrecondition."""
     entry = validated(entry)
-    (await tree.feature_level()).require(FeatureLevel.V0_4, "registering a binary plug-in")
     stored = await registration(tree, entry.kind, entry.name)
     if not stored.versions and await tree.is_full(f"{PREFIX}/{entry.kind}", PLUGINS_MAX):
         raise FailedPrecondition(f"the catalog holds at most {PLUGINS_MAX} plug-ins of one type: deregister one")

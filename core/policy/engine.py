@@ -24,7 +24,6 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     Handler,
     HandlerContext,
@@ -59,7 +58,6 @@ from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
     StoredPolicies,
-    check_parsable_by_all_nodes,
     encode_policy,
     policy_name,
     policy_text,
@@ -187,10 +185,7 @@ class _Policies:
         unmatchable = tuple(islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX))
         if unmatchable and insecure.is_forbidden():
             raise InvalidArgument(f"{insecure.FORBIDDEN}; {unmatchable[0]}", field="policy")
-        await check_parsable_by_all_nodes(view, rules)
         ignored = sorted({word for rule in rules for word in rule.ignored})
-        if "/" in name:  # older nodes can neither list nor delete the policy
-            (await view.feature_level()).require(FeatureLevel.V0_3, 'a policy name with "/"')
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))

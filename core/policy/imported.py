@@ -25,7 +25,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.policy.rules import Rule, patterns_of, read
-from holdfast.core.policy.store import BLOCKING_TEXT, check_parsable_by_all_nodes, encode_policy, policy_name
+from holdfast.core.policy.store import BLOCKING_TEXT, encode_policy, policy_name
 from holdfast.core.policy_names import WRAPPING_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
@@ -56,7 +56,6 @@ async def _import(ctx: HandlerContext, view: StorageView) -> Response:
         return Response()
     text, problem = await ctx.compute(make_safe, ctx.data["policy"])
     rules = await ctx.compute(read, text)
-    await check_parsable_by_all_nodes(view, rules)
     view.put(name, encode_policy(text))
     if problem:  # a refusal is reported as an error, but its writes are committed
         return Response(refusal=problem, status=HTTPStatus.BAD_REQUEST.value)

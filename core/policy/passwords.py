@@ -17,7 +17,6 @@ from holdfast.core.plugin.presentation import EnginePresentation, Format, masked
 from holdfast.core.policy.store import policy_name
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.decoding import FORMAT, decode_record
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 LENGTH_MIN, LENGTH_MAX = 4, 100
@@ -208,8 +207,6 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(f"a password policy must be at most {TEXT_BYTES_MAX} bytes", field="policy")
     read(text)
     stored = _Stored(format=FORMAT, text=text, entropy_source=ctx.data["entropy_source"])
-    if stored.entropy_source == "seal":  # earlier releases would ignore it
-        (await view.feature_level()).require(FeatureLevel.V0_4, "entropy_source=seal")
     view.put(policy_name(ctx.fields["name"]), msgspec.msgpack.encode(stored))
     return Response()
 

@@ -59,7 +59,6 @@ class Rule:
     ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
     empty_keys: the keys that restrict nothing, because their values are empty.
     event_types: the globs of `subscribe_event_types`, or None if the rule lacks that key.
-    needs_level_3, needs_level_5: release 0.3.0, or 0.5.0, cannot parse the rule.
     """
 
     pattern: str = field(repr=False)
@@ -73,17 +72,9 @@ class Rule:
     template: Template | None = field(default=None, repr=False)
     conditions: Conditions | None = None
     ignored: frozenset[str] = frozenset()
-    needs_level_3: bool = False
-    needs_level_5: bool = False
     list_filter: ListFilter | None = None
     event_types: frozenset[str] | None = None
     empty_keys: tuple[str, ...] = ()
-
-    @property
-    def words_of_level_2(self) -> set[str]:
-        """The keys and capabilities that release 0.2.0 cannot parse."""
-        words = {*self.ignored, *self.capabilities & {Capability.SUBSCRIBE}}
-        return words if self.event_types is None else {*words, "subscribe_event_types"}
 
 
 def read(text: str) -> tuple[Rule, ...]:
@@ -160,9 +151,6 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         ignored=_IGNORED_KEYS.intersection(fields)
         | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities")))
         or NO_NAMES,
-        needs_level_5=LIST_FILTER_KEY in fields,
-        needs_level_3=("policy" in fields) == ("capabilities" in fields)
-        or (template is not None and templates.UNKNOWN in template.parts),
     )
     if rule.max_wrapping_s and rule.min_wrapping_s > rule.max_wrapping_s:
         reject(fields["max_wrapping_ttl"].at, "max_wrapping_ttl is less than min_wrapping_ttl")

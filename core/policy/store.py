@@ -6,7 +6,7 @@ so changing a policy conflicts with writes in flight that it authorized.
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any
@@ -17,10 +17,8 @@ import msgspec
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
-from holdfast.core.policy.list_filter import LIST_FILTER_KEY
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy_names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
@@ -238,26 +236,6 @@ def policy_text(name: str, record: bytes | None) -> str | None:
         return DEFAULT_TEXT if name == DEFAULT_POLICY else None
     stored = decode_record(record, _Stored, "a policy's record")
     return stored.text
-
-
-def list_level_requirements(rule: Rule) -> Iterator[tuple[FeatureLevel, str]]:
-    """Yield each part of a rule that older nodes cannot parse, with the feature level that excludes those nodes."""
-    if rule.needs_level_5:
-        yield FeatureLevel.V0_6, f"a rule with {LIST_FILTER_KEY}"
-    if rule.needs_level_3:
-        yield (
-            FeatureLevel.V0_4,
-            'a rule with an unknown template, or with both or neither of "policy" and "capabilities"',
-        )
-    if rule.words_of_level_2:
-        yield FeatureLevel.V0_3, f"a policy with {', '.join(sorted(rule.words_of_level_2))}"
-
-
-async def check_parsable_by_all_nodes(view: StorageView, rules: Sequence[Rule]) -> None:
-    """Raise FailedPrecondition if the cluster may still have a node that cannot parse one of the rules."""
-    for rule in rules:
-        for needed, feature in list_level_requirements(rule):
-            (await view.feature_level()).require(needed, f"{feature} (line {rule.line})")
 
 
 def encode_policy(text: str) -> bytes:

@@ -25,10 +25,9 @@ from holdfast.core.policy.lint import (
     weak_restrictions,
 )
 from holdfast.core.policy.rules import Rule
-from holdfast.core.policy.store import StoredPolicies, list_level_requirements
+from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.vault_mode_setting import read_setting
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
 PROBLEMS_MAX = 50
@@ -65,7 +64,7 @@ async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: Storage
         accessors = {mount.accessor for mount in (await mount_table(view, ctx.scope)).mounts.values()}
         kv_paths = {rule.pattern: await locate_kv_path(view, ctx.scope, rule.pattern) async for rule in paced(rules)}
         is_loose = (await read_setting(view)).loosens_policies
-        check = partial(_check, text, rules, accessors, kv_paths, await view.feature_level(), is_loose=is_loose)
+        check = partial(_check, text, rules, accessors, kv_paths, is_loose=is_loose)
         problems = await ctx.compute(check)
     return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
 
@@ -75,7 +74,6 @@ def _check(
     rules: Sequence[Rule],
     accessors: Container[str],
     kv_paths: Mapping[str, KvPath | None],
-    level: FeatureLevel,
     *,
     is_loose: bool,
 ) -> list[dict[str, Any]]:
@@ -83,7 +81,7 @@ def _check(
         return [_describe("error", 0, "the policy is empty")]
     if not rules:
         return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
-    errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors, level))
+    errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
     warnings = (
         _describe("warning", rule.line, warning)
         for rule in rules
@@ -95,17 +93,12 @@ def _check(
     return sorted(problems, key=lambda item: item["line"])
 
 
-def _find_errors(rule: Rule, accessors: Container[str], level: FeatureLevel) -> Iterator[str]:
+def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
     """Yield the reasons for which a write would reject a rule that parses."""
     if rule.conditions is not None and any(zone_of(window.zone) is None for window in rule.conditions.windows):
         yield "allowed_times contains an unknown time zone"
     if insecure.is_forbidden():
         yield from unmatchable_rules((rule,), accessors)
-    for needed, feature in list_level_requirements(rule):
-        try:
-            level.require(needed, feature)
-        except FailedPrecondition as error:
-            yield error.message
 
 
 def _find_warnings(rule: Rule, accessors: Container[str], kv_paths: Mapping[str, KvPath | None]) -> Iterator[str]:

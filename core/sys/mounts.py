@@ -29,7 +29,6 @@ from holdfast.core.mounts.table import (
     MOUNTS_NAME,
     BinaryPlugin,
     Kind,
-    LockoutConfig,
     Mount,
     MountConfig,
     MountTable,
@@ -44,7 +43,6 @@ from holdfast.core.namespaces.records import check_no_namespace
 from holdfast.core.plugin import (
     Boolean,
     Engine,
-    FeatureLevel,
     Field,
     HandlerContext,
     Object,
@@ -77,18 +75,11 @@ from holdfast.proto.errors import (
     NotFound,
     PermissionDenied,
 )
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of
 
 MOUNTS_MAX = 10_000
 """The maximum number of secrets engines and auth methods in a namespace."""
-
-MOUNTS_MAX_AT_LEVEL_1 = 1000
-"""The limit on mounts per namespace while the cluster may contain 0.2.0 nodes.
-
-That release stores three times as many bytes for each mount, and could not rewrite a much larger table.
-"""
 
 RESERVED = ("sys", "auth", "audit", "cubbyhole", "identity")
 """First path segments that a secrets engine cannot use."""
@@ -262,7 +253,7 @@ class MountsEngine:
         return [PathSpec(f"{kind}/{{path...}}", {Operation.UPDATE: spec}) for kind in ("mounts", "auth")]
 
     async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
-        await _check_local_aliases(ctx, view)
+        _check_local_aliases(ctx)
         path, settings = _parse_target(ctx)
         if settings:
             raise InvalidArgument('a mount path must not end in "tune"', field="path")
@@ -271,7 +262,7 @@ class MountsEngine:
         await check_no_namespace(view, path)
         table, uuid, accessor = await mount_table_in(view), ctx.data["uuid"], ctx.data["accessor"]
         others = MountTable({other: mount for other, mount in table.mounts.items() if mount.uuid != uuid})
-        plugin = await self._find_binary(ctx, view, _kind(path), ctx.data["type"])
+        plugin = await self._find_binary(ctx, _kind(path), ctx.data["type"])
         if plugin is not None:
             # A guess, so that a login is not told that it lacks a token. No request runs before the plugin corrects it.
             paths = SpecialPaths(unauthenticated=("login", "login/*")) if _kind(path) is Kind.AUTH else None
@@ -288,7 +279,7 @@ class MountsEngine:
         return Response()
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        await _check_local_aliases(ctx, view)
+        _check_local_aliases(ctx)
         path, settings = _parse_target(ctx)
         if settings:
             path = await _resolve_mount_path(ctx, view)
@@ -300,20 +291,18 @@ class MountsEngine:
             raise InvalidArgument("the token auth method is built in and cannot be changed", field="path")
         if path in BUILT_IN and settings:
             raise InvalidArgument(f"the built-in mount {path} has no settings to tune", field="path")
-        if not settings and await _is_replaceable(view, table.mounts.get(path)):
+        if not settings and _is_replaceable(table.mounts.get(path)):
             table = MountTable({other: mount for other, mount in table.mounts.items() if other != path}, table.dropping)
         if settings:
-            mount = await self._with_plugin_version(ctx, view, self._tune(ctx, _get_mount(table, path)))
+            mount = await self._with_plugin_version(ctx, self._tune(ctx, _get_mount(table, path)))
         else:
-            mount = self._enable(ctx, table, path, await self._find_binary(ctx, view, _kind(path), ctx.data["type"]))
-        await self._check_lockout(view, mount)
+            mount = self._enable(ctx, table, path, await self._find_binary(ctx, _kind(path), ctx.data["type"]))
+        self._check_lockout(mount)
         managed_keys = (ctx.data if settings else ctx.data["config"] or {}).get("allowed_managed_keys")
         not_granted: tuple[str, ...] = ()
         if managed_keys is not None and self._grants is not None:
             previous = table.mounts[path].config.allowed_managed_keys if settings else ()
             mount, not_granted = await self._grants.apply(ctx, view, mount, previous)
-        if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
-            (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
         record = await _encode_table(ctx.scope, view, {**table.mounts, path: mount})
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
@@ -324,7 +313,7 @@ class MountsEngine:
         version = ctx.data["plugin_version"] if settings else _plugin_version(ctx)
         return Response(follow_up=follow_up, warnings=(*warnings, *not_granted, *_warn_of_pin(version, mount)))
 
-    async def _find_binary(self, ctx: HandlerContext, view: StorageView, kind: Kind, name: str) -> BinaryPlugin | None:
+    async def _find_binary(self, ctx: HandlerContext, kind: Kind, name: str) -> BinaryPlugin | None:
         """Return the catalog's plugin for a mount, or None. A built-in type has priority unless a version is given."""
         binary: Any = self._plugins[kind].get(BINARY_TYPE)
         version = _plugin_version(ctx)
@@ -334,15 +323,13 @@ class MountsEngine:
         if binary is None or not _TYPE.fullmatch(name) or (is_built_in and not selects_version):
             return None
         plugin: BinaryPlugin | None = await binary.find(kind, name, version)
-        if plugin is not None:
-            (await view.feature_level()).require(FeatureLevel.V0_4, "mounting a binary plugin")
         return plugin
 
-    async def _with_plugin_version(self, ctx: HandlerContext, view: StorageView, mount: Mount) -> Mount:
+    async def _with_plugin_version(self, ctx: HandlerContext, mount: Mount) -> Mount:
         """Return a mount with the plugin version that a request tunes it to."""
         if mount.plugin is None or not ctx.data["plugin_version"]:
             return mount
-        if (plugin := await self._find_binary(ctx, view, mount.kind, mount.plugin.name)) is None:
+        if (plugin := await self._find_binary(ctx, mount.kind, mount.plugin.name)) is None:
             raise InvalidArgument(
                 "plugin not found in the catalog: register this version first", field="plugin_version"
             )
@@ -368,7 +355,6 @@ class MountsEngine:
                     f"{name} does not apply to the token auth method: only its TTLs and description can be tuned",
                     field=name,
                 )
-        (await view.feature_level()).require(FeatureLevel.V0_3, "tuning the token auth method")
         tuning = TokenTuning(
             description=mount.description,
             default_ttl_s=mount.config.default_lease_ttl_s,
@@ -378,21 +364,16 @@ class MountsEngine:
         view.put(TOKEN_TUNING_NAME, msgspec.msgpack.encode(tuning))
         return Response()
 
-    async def _check_lockout(self, view: StorageView, mount: Mount) -> None:
-        """Raise unless every node would enforce the mount's user lockout settings."""
+    def _check_lockout(self, mount: Mount) -> None:
+        """Raise InvalidArgument if the mount has user lockout settings that its auth method cannot enforce."""
         lockout = mount.config.user_lockout
-        if lockout is None:
+        if lockout is None or lockout.disabled:
             return
         method = self._plugins[mount.kind].get(mount.type)
         operations = [] if method is None else [spec for path in method.paths() for spec in path.operations.values()]
-        if any(spec.alias is not None and spec.lockout for spec in operations):
-            if lockout != LockoutConfig(unset=lockout.unset):
-                (await view.feature_level()).require(FeatureLevel.V0_3, "user_lockout_config")
-        elif lockout.disabled:
-            return
-        elif any(spec.optional_lockout is not None for spec in operations):
-            (await view.feature_level()).require(FeatureLevel.V0_3, "user_lockout_config")
-        else:
+        if not any(
+            (spec.alias is not None and spec.lockout) or spec.optional_lockout is not None for spec in operations
+        ):
             raise InvalidArgument(
                 "user_lockout_config is for approle and for auth methods with usernames and passwords, such as ldap:"
                 " limit other logins with a rate limit quota",
@@ -499,10 +480,9 @@ class MountsEngine:
         return options
 
 
-async def _check_local_aliases(ctx: HandlerContext, view: StorageView) -> None:
+def _check_local_aliases(ctx: HandlerContext) -> None:
     if not ctx.data["local_aliases"]:
         return
-    (await view.feature_level()).require(FeatureLevel.V0_7, "local_aliases")
     path, settings = _parse_target(ctx)
     if not settings and not (_kind(path) is Kind.AUTH and ctx.data["local"]):
         raise InvalidArgument(
@@ -561,12 +541,12 @@ async def omit_unset(ctx: HandlerContext, view: StorageView, entries: Iterable[d
             del settings["listing_visibility"]
 
 
-async def _is_replaceable(view: StorageView, mount: Mount | None) -> bool:
+def _is_replaceable(mount: Mount | None) -> bool:
     """Return whether a mount is the default `secret/` that was never used. Vault's scripts expect that path to be free.
 
     The first write to the mount rewrites the mount table (`mark_used`), so it conflicts with the replacement.
     """
-    return mount is not None and mount.unused and compatibility.marks_used_mounts(await view.feature_level())
+    return mount is not None and mount.unused
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:

@@ -15,7 +15,6 @@ from holdfast.core.tokens import revoked_prefixes, store
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View
 
@@ -55,7 +54,6 @@ async def find_store(txn: Transaction, scope: Scope, name: str) -> StorageView:
 async def create(ctx: HandlerContext, txn: Transaction, entry: TokenEntry) -> tuple[str, TokenEntry]:
     """Store a token, and delete the expired ones. Return the token and its stored entry."""
     _check_portable(ctx, entry)
-    (await txn.feature_level()).require(FeatureLevel.V0_5, "an access key with all_regions")
     view = view_of(txn, ctx.scope)
     if not await is_initialized(view):
         view.put("salt", _SALT)

@@ -14,7 +14,6 @@ from holdfast.common import insecure
 from holdfast.common.globs import matches_glob
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     IfEmpty,
     Operation,
@@ -85,7 +84,6 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
             "Names that a request may give as entity_alias, in any letter case and with `*` as a wildcard.",
             if_empty=IfEmpty.NOTHING,
         ),
-        Stored(level=FeatureLevel.V0_4),
         NULL_UNTIL_WRITTEN,
     ] = ()
     path_suffix: Annotated[
@@ -96,7 +94,6 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
             rule='printable ASCII without "..", with a word of at least three characters',
             bytes_max=256,
         ),
-        Stored(level=FeatureLevel.V0_4),
     ] = ""
     orphan: Annotated[bool, Boolean("Create orphan tokens, which are not revoked with the calling token.")] = False
     renewable: Annotated[bool, Boolean("Allow tokens of this role to be renewed. Defaults to true.")] = True

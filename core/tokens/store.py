@@ -11,7 +11,7 @@ vault-key                the key that verifies tokens imported from Vault (`vaul
 access-key/<name>        the token's access key (`access_keys.py`)
 revoked-prefixes         the creation paths whose tokens are revoked and await deletion (`revoked_prefixes.py`)
 ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)
-expired/<hash>           the same for a token that expired, from feature level 5
+expired/<hash>           the same for a token that expired
 
 All records are under `local/token/` (see `mounts/scope.py` for other namespaces), because a token belongs to one
 cluster and one namespace. An accessor identifies a token for lookup or revocation but cannot authenticate.
@@ -36,7 +36,6 @@ from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
-from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.names import scan
 from holdfast.core.tokens import revoked_prefixes, vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
@@ -170,7 +169,6 @@ async def create(
     view.put(f"accessor/{hashes.accessor(entry.accessor)}", token_hash.encode())
     if not entry.orphan:
         view.put(f"child/{entry.parent}/{token_hash}", b"")
-        await legacy_markers.mark_child_token(view, entry.parent)
     return token
 
 
@@ -297,7 +295,6 @@ def access_key_name(token: AuthenticatedToken) -> str:
 
 async def revoke_orphaning(view: StorageView, token: AuthenticatedToken, *, children_max: int = 500) -> None:
     """Revoke a token and make its children orphans. Raises FailedPrecondition if it has too many children."""
-    await legacy_markers.watch_child_tokens(view, token.hash)
     children = await view.list(f"child/{token.hash}", limit=children_max + 1)
     if len(children) > children_max:
         raise FailedPrecondition(

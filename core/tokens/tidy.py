@@ -7,7 +7,6 @@ from holdfast.core.plugin import StorageView
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.store import AuthenticatedToken, Cleanup
-from holdfast.storage import compatibility
 from holdfast.storage.inconsistency import (
     isolated,
 )
@@ -32,13 +31,12 @@ async def page(view: StorageView, after: str) -> tuple[Sequence[str], str]:
 async def sweep(view: StorageView, hashes: Sequence[str], now: datetime, *, mounted: Container[str]) -> list[str]:
     """Delete the invalid tokens among `hashes` and return their hashes."""
     removed = []
-    has_own_queue = compatibility.separates_revocation_queues(await view.feature_level())
     for index, name in enumerate(hashes, 1):
         await throttle(index)
         async with isolated(view):
             entry = await store.entry_at(view, name)
             if entry is not None and not await store.is_valid(view, entry, now, mounted):
-                queue = Cleanup.EXPIRED if has_own_queue and entry.ended(now) else Cleanup.REVOKED
+                queue = Cleanup.EXPIRED if entry.ended(now) else Cleanup.REVOKED
                 await store.revoke(view, AuthenticatedToken(name, entry), queue)
                 removed.append(name)
     return removed

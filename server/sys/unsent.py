@@ -95,7 +95,7 @@ class UnsentPaths:
         if ctx.data["preview"]:
             return Response(data=asdict(await self._run_apply(ctx, self._changes.for_preview())))
         path, after, limit = ctx.data["path"], ctx.data["after"], ctx.data["limit"]
-        selection = await self._check_selection(ctx)
+        selection = self._check_selection(ctx)
         summary = {} if after or limit else await self._changes.summarize()
         if not self._replication.has_primary_data:
             return Response(data=summary | {"changes": None}, warnings=(_NOT_COPIED,))
@@ -111,7 +111,6 @@ class UnsentPaths:
 
     async def _apply(self, ctx: ActionContext) -> Response:
         if ctx.data["preview"]:
-            await self._changes.check_may_detail()  # a leader of an earlier release would apply the changes
             return await self._list(ctx)
         result = await self._run_apply(ctx, self._changes)
         self._event("unsent_applied", applied=len(result.applied), skipped=result.skipped_count)
@@ -119,9 +118,7 @@ class UnsentPaths:
 
     async def _run_apply(self, ctx: ActionContext, changes: UnsentChanges) -> ApplyResult:
         path, force = ctx.data["path"], ctx.data["force"]
-        selection = await self._check_selection(ctx)
-        if ctx.data["recover_as"]:
-            await changes.check_may_recover()
+        selection = self._check_selection(ctx)
         if force and not (path.strip("/") or ctx.data["id"]):
             raise InvalidArgument(
                 "force can overwrite newer data: select the changes with `path` or `id`", field="path"
@@ -130,14 +127,12 @@ class UnsentPaths:
             raise Unavailable(_NOT_COPIED)
         return await changes.apply(path, force=force, recover_as=ctx.data["recover_as"], **selection)
 
-    async def _check_selection(self, ctx: ActionContext) -> dict[str, Any]:
+    def _check_selection(self, ctx: ActionContext) -> dict[str, Any]:
         """Return the arguments that select rows of the detailed list."""
         if ctx.data["id"] == "":
             raise InvalidArgument("`id` is empty: pass the ID of a change, or omit it to select all", field="id")
         if ctx.data["id"] and ctx.data["path"]:
             raise InvalidArgument("`id` already selects one change: omit `path`", field="path")
-        if ctx.data["id"] or ctx.data["detailed"]:
-            await self._changes.check_may_detail()
         return {"detailed": ctx.data["detailed"], "change_id": ctx.data["id"] or ""}
 
     async def _discard(self, ctx: ActionContext) -> Response:

@@ -27,7 +27,6 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
-from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
@@ -307,7 +306,6 @@ async def enroll(view: StorageView, method: Method, entity: Entity, ctx: Handler
         created=await creation_time(view, ctx.now),
     )
     factors.put(view, entity.id, method.id, Factor(key=key))
-    await legacy_markers.mark_mfa_secret(view, entity.id)
     return key.to_response(method.qr_size)
 
 

@@ -21,8 +21,6 @@ TEMPLATE_BYTES_MAX = 16 * 1024
 RESERVED = frozenset(("iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash"))
 """Claims that describe the token itself and that templates cannot set."""
 
-RESERVED_BEFORE_LEVEL_3 = frozenset(("azp", "jti", "nbf"))
-"""Release 0.3.0 does not render a template with these claims."""
 
 _DIRECTIVE = re.compile(r"\{\{\s*([^{}\s]+)\s*\}\}")
 _ALIAS = re.compile(r"identity\.entity\.aliases\.([^.]+)\.(id|name|metadata|custom_metadata)(?:\.(.+))?")
@@ -30,9 +28,9 @@ _TIME = re.compile(r"time\.now(?:\.(plus|minus)\.([0-9a-z]+))?")
 _NOBODY = Subject("", "")
 
 
-def check(template: str) -> set[str]:
-    """Return the claims that a template sets. Raises InvalidArgument if it is invalid or sets reserved claims."""
-    return set(of(template, _NOBODY, datetime.fromtimestamp(0).astimezone()))
+def check(template: str) -> None:
+    """Raise InvalidArgument if a template is invalid or sets reserved claims."""
+    of(template, _NOBODY, datetime.fromtimestamp(0).astimezone())
 
 
 def of(template: str, subject: Subject, now: datetime) -> dict[str, Any]:

@@ -15,7 +15,6 @@ from holdfast.core.identity.oidc.records import Client, Key, SigningKey, Store
 from holdfast.core.identity.oidc.settings import CLIENT_FIELDS, write_client
 from holdfast.core.plugin import (
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -77,7 +76,6 @@ def import_paths() -> Sequence[PathSpec]:
 
 
 async def _import_address(ctx: HandlerContext, view: StorageView) -> Response:
-    (await view.feature_level()).require(FeatureLevel.V0_5, "importing Vault's api_addr as the default issuer")
     store = Store(view)
     store.put("config", msgspec.structs.replace(await store.config(), imported_address=ctx.data["address"]))
     return Response()

@@ -120,7 +120,7 @@ class Provider(msgspec.Struct, frozen=True, kw_only=True):
     allowed: tuple[str, ...] = ()
     scopes: tuple[str, ...] = ()
     keep_session: bool | msgspec.UnsetType = msgspec.UNSET
-    """Whether the browser keeps a login for other applications. It is stored from feature level 6."""
+    """Whether the browser keeps a login for other applications."""
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):

@@ -11,7 +11,6 @@ import msgspec
 from holdfast.core.identity.oidc.records import Client, Key, Role, Store, decode
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.names import scan
-from holdfast.storage import compatibility
 
 
 async def find_longest_ttls(store: Store) -> dict[str, int]:
@@ -41,8 +40,6 @@ async def remember_issued(store: Store, folder: str, name: str, after: Role | Cl
         return
     ttl_s = _token_ttl(before)
     if after is not None and after.key == before.key and _token_ttl(after) >= ttl_s:
-        return
-    if not compatibility.remembers_token_expiry(await store.view.feature_level()):
         return
     with suppress(BadRecord):  # a role must be able to leave an unreadable key
         key = await store.key(before.key)

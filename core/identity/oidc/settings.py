@@ -31,7 +31,6 @@ from holdfast.core.identity.oidc.records import (
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -349,8 +348,7 @@ async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
     else:
         algorithm = changes.pop("algorithm", before.algorithm)
         key = msgspec.structs.replace(before, **changes)
-        if algorithm != before.algorithm:  # older nodes would publish the retired keys under the new algorithm
-            (await store.view.feature_level()).require(FeatureLevel.V0_3, "changing the algorithm of a key")
+        if algorithm != before.algorithm:
             until = await _published_until(ctx, store, name, key)
             key = await signing.change_algorithm(key, algorithm, ctx.generate, ctx.random_bytes, ctx.now, until)
     store.put(f"key/{name}", key)
@@ -388,17 +386,16 @@ async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
 # --- roles and scopes
 
 
-async def _template(ctx: HandlerContext, store: Store) -> dict[str, str]:
+def _template(ctx: HandlerContext) -> dict[str, str]:
     if ctx.data["template"] is None:
         return {}
     text = plain(ctx.data["template"])
-    if newer := sorted(claims.check(text) & claims.RESERVED_BEFORE_LEVEL_3):
-        (await store.view.feature_level()).require(FeatureLevel.V0_4, f"a template that sets {', '.join(newer)}")
+    claims.check(text)
     return {"template": text}
 
 
 async def _write_role(ctx: HandlerContext, store: Store, name: str) -> None:
-    changes = _supplied(ctx, {"key": "key", "client_id": "client_id", "ttl": "ttl_s"}) | await _template(ctx, store)
+    changes = _supplied(ctx, {"key": "key", "client_id": "client_id", "ttl": "ttl_s"}) | _template(ctx)
     before = await store.get(f"role/{name}", Role)
     default_role = Role(key="", client_id=ctx.random_bytes(16).hex())
     role = msgspec.structs.replace(before or default_role, **changes)
@@ -420,7 +417,7 @@ async def _write_scope(ctx: HandlerContext, store: Store, name: str) -> None:
     if name == "openid":
         raise InvalidArgument("the openid scope is built in and has no claims of its own", field="name")
     before = await store.get(f"scope/{name}", ClaimScope) or ClaimScope()
-    changes = await _template(ctx, store)
+    changes = _template(ctx)
     if ctx.data["description"] is not None:
         changes["description"] = ctx.data["description"]
     store.put(f"scope/{name}", msgspec.structs.replace(before, **changes))
@@ -500,14 +497,11 @@ async def _show_client(ctx: HandlerContext, store: Store, name: str) -> dict[str
 
 
 async def _write_provider(ctx: HandlerContext, store: Store, name: str) -> None:
-    changes = _supplied(ctx, {"allowed_client_ids": "allowed", "scopes_supported": "scopes"})
+    changes = _supplied(
+        ctx, {"allowed_client_ids": "allowed", "scopes_supported": "scopes", "keep_session": "keep_session"}
+    )
     if (issuer := ctx.data["issuer"]) is not None:
         changes["issuer"] = issuer and checked_issuer(issuer)
-    level = await store.view.feature_level()
-    if ctx.data["keep_session"]:
-        level.require(FeatureLevel.V0_7, "keep_session")
-    if level >= FeatureLevel.V0_7:
-        changes |= _supplied(ctx, {"keep_session": "keep_session"})
     provider = msgspec.structs.replace(await store.provider(name) or Provider(), **changes)
     for scope in provider.scopes:
         if await store.get(f"scope/{scope}", ClaimScope) is None:

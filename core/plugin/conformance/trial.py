@@ -16,7 +16,6 @@ from holdfast.core.deadline import Deadline
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.fields import parse
-from holdfast.core.plugin.internal.aliases import field_aliases
 from holdfast.core.plugin.internal.context import inline
 from holdfast.core.plugin.internal.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.internal.generation import Generate, Generations
@@ -40,7 +39,6 @@ class NotConforming(AssertionError):
     """An engine violates the plug-in contract. The message lists the violations."""
 
 
-@field_aliases(refused="rejected")
 @dataclass(frozen=True)
 class Sample:
     """A sample request. A kit's samples run in order on the same storage.

@@ -5,7 +5,6 @@ from typing import Protocol
 from holdfast.core.plugin.fields import Boolean
 from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.view import View
 
 PROTECTED = "protected-vault"
@@ -34,7 +33,6 @@ async def change_settings(ctx: HandlerContext, view: StorageView, before: Settin
     if after.azure_vault and not before.azure_vault:
         if not ctx.caller.sudo:
             raise PermissionDenied("permission denied: enabling azure_vault requires sudo on this path")
-        (await view.feature_level()).require(FeatureLevel.V0_6, "azure_vault")
         if isinstance(view, View) and view.local() is view:
             raise FailedPrecondition(
                 "a local mount cannot be part of an Azure vault, because another cluster could disable it without"

@@ -7,7 +7,6 @@ import msgspec
 
 from holdfast.core.plugin.helpers.azure_vault import PROTECTED, mark_protected
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
-from holdfast.storage.feature_level import FeatureLevel
 
 
 def _propose(merge: Merge, path: str, *, is_stored: bool) -> bool:
@@ -34,8 +33,6 @@ def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_fi
         if serving.purge_protection or (serving.azure_vault and not other.azure_vault):
             kept[window_field] = max(getattr(serving, window_field), getattr(other, window_field))
         merged = msgspec.structs.replace(other, **kept)
-        if merged.azure_vault:
-            (await merge.serving.feature_level()).require(FeatureLevel.V0_6, "azure_vault")
         if merged != serving and _propose(merge, path, is_stored=stored is not None):
             merge.serving.put(path, msgspec.msgpack.encode(merged))
             await mark_protected(merge.serving, merged)

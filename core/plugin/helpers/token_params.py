@@ -9,8 +9,8 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.common import insecure
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, IfEmpty, Integer, Login, Text, TokenType
-from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Pairs, Stored, Written, parameters, response, updated
+from holdfast.core.plugin import Boolean, Duration, Field, IfEmpty, Integer, Login, Text, TokenType
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Pairs, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
 from holdfast.proto.errors import InvalidArgument
 
@@ -76,7 +76,6 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
     alias_metadata: Annotated[
         Pairs,
         Metadata("Custom metadata for the entity alias that a client's first login creates."),
-        Stored(level=FeatureLevel.V0_4),
     ] = ()
     written: Written = ()
 

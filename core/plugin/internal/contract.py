@@ -10,7 +10,6 @@ from typing import Any, NoReturn, Protocol
 
 from holdfast.core.plugin.effects import RouteEffect
 from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.internal.aliases import field_aliases
 from holdfast.core.plugin.internal.batch_reads import BatchHandler
 from holdfast.core.plugin.internal.context import (
     Caller,
@@ -33,7 +32,6 @@ from holdfast.proto.errors import Unauthenticated
 __all__ = [
     "Action",
     "ActionContext",
-    "AskElsewhere",
     "Caller",
     "Compute",
     "Engine",
@@ -42,7 +40,6 @@ __all__ = [
     "HandlerContext",
     "HasVariants",
     "LoginDenied",
-    "LoginRefused",
     "MakePassword",
     "OperationSpec",
     "PathSpec",
@@ -53,7 +50,6 @@ __all__ = [
     "Subrequest",
     "TakesCertificates",
     "TakesOptions",
-    "act",
     "inline",
     "no_password",
     "nobody",
@@ -62,7 +58,6 @@ __all__ = [
 ]
 
 
-@field_aliases(in_turn="serialize", asks_outside="calls_external")
 @dataclass(frozen=True)
 class OperationSpec:
     """One operation of a path.
@@ -195,10 +190,6 @@ class LoginDenied(Unauthenticated):
         self.counts = counts
 
 
-LoginRefused = LoginDenied
-"""The name in releases up to 0.3.0."""
-
-
 class RenewsLogins(Protocol):
     """An auth method that re-checks a login when its token is renewed.
 
@@ -287,8 +278,3 @@ def node_operation(
 
 async def _in_a_transaction(ctx: HandlerContext, view: StorageView) -> NoReturn:  # noqa: ARG001
     raise AssertionError("a node operation was run as a handler, but it must run outside a transaction")
-
-
-# The names in release 0.3.0.
-act = node_operation
-AskElsewhere = Subrequest

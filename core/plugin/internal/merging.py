@@ -191,7 +191,7 @@ class Merge(Histories):
         """Return whether a deletion that has only a name disables the serving key with this creation time."""
         if self.context.after_restore:
             return self.may_be_revived(created)
-        return created is UNSET and await self.serving.feature_level() >= FeatureLevel.V0_7
+        return created is UNSET
 
     def propose_destruction(self, created: datetime | UnsetType) -> bool:
         """Propose an unsent deletion that has only a name, given the creation time of the serving key."""

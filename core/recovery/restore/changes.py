@@ -40,10 +40,6 @@ class Changes:
         past = self._past
         dropped_path = f"{self.mount.prefix}/{path}"
         was_dropped = replaced is None and restored is not None and past.dropped.includes(dropped_path, restored)
-        if restored is not None:
-            past.dropped.discard(dropped_path, restored)
-        elif replaced is not None:
-            past.dropped.add(dropped_path, replaced)
         if replaced == restored:
             return
         if restored is not None:

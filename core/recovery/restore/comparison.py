@@ -155,7 +155,7 @@ class Comparison:
         )
         self.writes.update(dict.fromkeys(await search.list_outdated()))
         await search.run()
-        self.writes |= await past.encode(self._snapshot())  # not limited, because it is far smaller than its records
+        self.writes |= past.encode()  # not limited, because it is far smaller than its records
         await UndoneSearch(
             plugins=self._plugins,
             replaced=search.replaced,

@@ -21,7 +21,6 @@ from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     IfEmpty,
     Operation,
@@ -167,8 +166,6 @@ class RepairEngine:
         assert isinstance(txn, Transaction)
         ids = ctx.data["ids"] or ()
         folders = {finding_id: _folder_of(finding_id, "ids") for finding_id in ids if finding_id != UNCOMPARED}
-        if any(ctx.data[name] for name in _MERGE_FIELDS):
-            (await txn.feature_level()).require(FeatureLevel.V0_7, "Merging the keys of the replaced state")
         if ctx.data["recover_as"] and len(ids) != 1:
             raise InvalidArgument("recover_as names one key: send only its ID", field="ids")
         await check_activated(txn)

@@ -53,7 +53,7 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
     noted_branches: tuple[bytes, ...] = ()
     """The replaced branches from which every difference is in `rewound.py`'s notes."""
     dropped_digest: bytes = b""
-    """Identifies the `DroppedRecords` that the restore left. A repair by release 0.7.0 rewrites them."""
+    """Identifies the `DroppedRecords` that a restore left, if any. A repair by release 0.7.0 rewrote them."""
     format: int = FORMAT
 
 

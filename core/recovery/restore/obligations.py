@@ -11,7 +11,6 @@ from holdfast.core.plugin.obligations import adopt_obligation, find_obligation
 from holdfast.core.plugin.removals import Removals
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.core.recovery.restore.records import MountRef
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -28,20 +27,13 @@ class _Snapshot(Draft):
 async def adopt_obligations(
     removals: Removals, replaced: StorageView, snapshot: Callable[[], Transaction], mount: MountRef
 ) -> dict[str, bytes | None]:
-    """Return the changes to the snapshot, by storage path and in the format of its feature level."""
+    """Return the changes to the snapshot, by storage path."""
     draft = _Snapshot(snapshot, mount.prefix)
-    skipped = []
-    can_mark = compatibility.reads_obligations(await draft.feature_level())
     async for name, obligation in removals.store.load_all(replaced):
         adopted = adopt_obligation(obligation, await removals.store.load(draft.view, name))
-        if adopted is None:
-            continue
-        if can_mark or not await removals.is_in_use(obligation, draft.view):
+        if adopted is not None:
             await removals.store.save(draft.view, name, adopted)
-        else:
-            skipped.append(f"{obligation.description}, once no restored record uses it")
-    changes = {draft.locate(path): record for path, record in draft.records.items()}
-    return {**changes, **left_in_place.encode(mount.path, skipped)}
+    return {draft.locate(path): record for path, record in draft.records.items()}
 
 
 async def list_unmigrated(removals: Removals, replaced: StorageView, mount: MountRef) -> dict[str, bytes]:

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from holdfast.core.recovery.restore.dropped import DROPPED_PATH, DroppedRecords
 from holdfast.core.recovery.restore.lineage import LINEAGE_PATH, Lineage, Order, Position, descend, load_lineage, relate
 from holdfast.core.recovery.restore.rewound import RewoundRecords
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -26,14 +25,12 @@ class Past:
         self._restored = restore
         self._noted_branches: tuple[bytes, ...] = ()
         self._is_noted = is_noted
-        self._may_run_older_release = True
 
     async def load(
         self, replaced: Callable[[], Transaction], snapshot: Callable[[], Transaction], *, may_be_ahead: bool
     ) -> None:
         """Read both states. Raises BadRecord."""
         self._restored = descend(await load_lineage(snapshot()), self._position, self._restored)
-        self._may_run_older_release = not compatibility.orders_restores(await replaced().feature_level())
         lineage = await load_lineage(replaced())
         dropped = await replaced().get(DROPPED_PATH)
         self.dropped = DroppedRecords(dropped)
@@ -57,15 +54,12 @@ class Past:
             self._is_noted = False
             raise
 
-    async def encode(self, snapshot: Transaction) -> dict[str, bytes | None]:
+    def encode(self) -> dict[str, bytes | None]:
         """Return the changes to the snapshot, by storage path."""
-        dropped = None
-        if self._may_run_older_release or not compatibility.orders_restores(await snapshot.feature_level()):
-            dropped = self.dropped.encode() or None
         noted = self._noted_branches if self._is_noted else ()
-        lineage = replace(self._restored, noted_branches=noted, dropped_digest=_digest(dropped))
+        lineage = replace(self._restored, noted_branches=noted)
         notes = self.rewound.encode() if noted else {}
-        return {LINEAGE_PATH: msgspec.msgpack.encode(lineage), DROPPED_PATH: dropped, **notes}
+        return {LINEAGE_PATH: msgspec.msgpack.encode(lineage), DROPPED_PATH: None, **notes}
 
 
 def _digest(record: bytes | None) -> bytes:

@@ -22,7 +22,6 @@ from holdfast.core.recovery.unsent.rows import describe, read_encrypted, read_si
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 from holdfast.storage.batch import Batch
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.overlay import Overlay
 from holdfast.storage.transaction import Transaction
@@ -153,14 +152,6 @@ class UnsentChanges:
                                 raise
                         return await read_encrypted(secret, catalog.retained, self._begin, read)
         raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
-
-    async def check_may_recover(self) -> None:
-        """Raise FailedPrecondition while a node may run a release that ignores `recover_as`."""
-        (await self._begin().feature_level()).require(FeatureLevel.V0_7, "Recovering a key under another name")
-
-    async def check_may_detail(self) -> None:
-        """Raise FailedPrecondition while a node may run a release that ignores `detailed` and `id`."""
-        (await self._begin().feature_level()).require(FeatureLevel.V0_9, "Selecting single unsent changes")
 
     def for_preview(self) -> UnsentChanges:
         """Return a copy whose `apply` commits only to memory, and does not stop at APPLIED_MAX."""

@@ -36,7 +36,6 @@ from holdfast.core.plugin.side_effects import (
 )
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import Conflict, FailedPrecondition
-from holdfast.storage.feature_level import FeatureLevel
 
 WORK_FOLDERS = ("retired-key", DUE)
 """The storage folders in which the periodic task has work."""
@@ -59,7 +58,7 @@ class _Retired(msgspec.Struct, frozen=True, kw_only=True):
     successor: str
     due: float
     problem: str = ""
-    """The last error. It is only displayed, so older releases may ignore it."""
+    """The last error."""
 
 
 def _describe_key(key_id: str) -> str:
@@ -76,7 +75,7 @@ def _retirement(key_id: str, successor: str, due: float, problem: str = "") -> O
 
 
 class _LegacyQueue:
-    """Implements `LegacyQueue`. It has room for one key, and none for an intent."""
+    """Implements `LegacyQueue`, for at most one key."""
 
     async def names(self, view: StorageView) -> list[str]:
         return [] if await view.get(_PATH) is None else [_LEGACY_NAME]
@@ -84,10 +83,6 @@ class _LegacyQueue:
     async def load(self, view: StorageView, name: str) -> Obligation | None:
         retired = await find(view, _PATH, _Retired) if name == _LEGACY_NAME else None
         return None if retired is None else _retirement(retired.key_id, retired.successor, retired.due, retired.problem)
-
-    async def save(self, view: StorageView, _name: str, obligation: Obligation) -> None:
-        if obligation.target:
-            save(view, _PATH, _Retired(**obligation.target, due=obligation.due, problem=obligation.problem))
 
     async def delete(self, view: StorageView, name: str) -> None:
         if name == _LEGACY_NAME:
@@ -155,7 +150,6 @@ class KeyRotation[C: Record]:
                 "the previous key has not been deleted yet: retry in two minutes, or look for root_rotation_failed in"
                 " the leader's log"
             )
-        (await view.feature_level()).require(FeatureLevel.V0_4, "rotating an auth method's key")
         created: list[C] = []
         name = ctx.random_bytes(12).hex()
         ends_at = ctx.now.timestamp() + LATE_S

@@ -12,7 +12,6 @@ from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of
 
@@ -67,7 +66,6 @@ async def resolve(view: StorageView, *, name: str = "", key_id: str = "") -> Man
     """
     if bool(name) == bool(key_id):
         raise InvalidArgument("specify either managed_key_name or managed_key_id", field="managed_key_name")
-    (await view.feature_level()).require(FeatureLevel.V0_9, "a managed key")
     for own_name, registration in (await _read_granted(view)).items():
         if own_name == name or registration.uuid == key_id:
             return ManagedKey(id=registration.uuid, name=own_name, public=registration.public)
