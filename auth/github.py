@@ -122,7 +122,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Mappings(Entries):
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        if ctx.like_vault and await self.load(view, self.named(ctx)) is None:
+        if ctx.vault_api and await self.load(view, self.named(ctx)) is None:
             return Response(status=200)
         return await super()._read(ctx, view)
 

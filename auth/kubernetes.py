@@ -219,7 +219,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     try:
         ca_pem, reviewer, review_result = await ctx.compute(run_on_loop, _review, config, token, role.audience)
     except Unavailable as error:
-        if not ctx.like_vault:
+        if not ctx.vault_api:
             raise
         raise LoginRejected(error.message) from None
     if review_result is None:

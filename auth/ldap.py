@@ -318,7 +318,7 @@ async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
 
 async def _log_in(ctx: HandlerContext, view: StorageView) -> Response:
     result = await login_handler(_REJECTED, _login)(ctx, view)
-    return msgspec.structs.replace(result, data={}) if ctx.like_vault else result
+    return msgspec.structs.replace(result, data={}) if ctx.vault_api else result
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -346,11 +346,12 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     )
     groups = await record_groups(view, name, person, case_sensitive=case_sensitive)
     login = await _login_of(view, config, typed_name if case_sensitive else name, groups, renewal_data)
-    if ctx.like_vault:
-        names = {"name": login.alias, "rawUsername": typed_name, "effectiveUsername": alias}
+    if ctx.vault_api:
+        vault_names = {"name": login.alias, "rawUsername": typed_name, "effectiveUsername": alias}
+        of_alias = vault_names if ctx.vault_mode else login.metadata  # stored policy templates read it
         renewal_data |= login.metadata  # a renewal needs the name under users/, not the typed one
         login = msgspec.structs.replace(
-            login, alias_metadata=names, display_name=typed_name, metadata={"username": typed_name}
+            login, alias_metadata=of_alias, display_name=typed_name, metadata={"username": typed_name}
         )
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=renewal_data)
 

@@ -296,7 +296,7 @@ ATTRIBUTE NAS-Identifier 32 string
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     data = {**ctx.data, "host": ctx.data["host"] and ctx.data["host"].lower(), "secret": ctx.data["secret"] or None}
-    if before is None and ctx.like_vault and data["read_timeout"] is None:
+    if before is None and ctx.vault_api and data["read_timeout"] is None:
         data["read_timeout"] = _VAULT_TIMEOUT_S
     server = updated(Server if before is None else before.server, data)
     if not data["secret"] and (before is None or before.server.host.lower() != server.host.lower()):

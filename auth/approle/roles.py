@@ -110,7 +110,7 @@ def _required(field: Text) -> Text:
 def _role_response(ctx: HandlerContext, role: Role) -> dict[str, Any]:
     data = response(role) | role.params.to_response()
     data.pop("bound_cidr_list", None)  # Vault returns only the other deprecated names
-    return data if ctx.like_vault else data | {"secret_id_bound_cidrs": data["secret_id_bound_cidrs"] or None}
+    return data if ctx.vault_api else data | {"secret_id_bound_cidrs": data["secret_id_bound_cidrs"] or None}
 
 
 class _Roles(Records[Role]):
@@ -128,7 +128,7 @@ class _Roles(Records[Role]):
             )
             await _index(ctx, view, name, role, role.role_id, None)
             view.put(f"owner/{role.uuid}", name.encode())
-        elif ctx.like_vault and ctx.data["local_secret_ids"] is not None:
+        elif ctx.vault_api and ctx.data["local_secret_ids"] is not None:
             raise _local_secret_ids_error()
         elif ctx.data["role_id"] and ctx.data["role_id"] != role.role_id:
             await _index(ctx, view, name, role, ctx.data["role_id"], role.role_id)
@@ -167,7 +167,7 @@ def _local_secret_ids_error() -> InvalidArgument:
 
 
 def _check_writable(ctx: HandlerContext, name: str) -> None:
-    if ctx.like_vault and name == "local_secret_ids":
+    if ctx.vault_api and name == "local_secret_ids":
         raise Unimplemented("unsupported operation: local_secret_ids can be set only when the role is created")
 
 
@@ -216,7 +216,7 @@ def _drawn(ctx: HandlerContext) -> str:
 async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, field: str) -> Response:
     role = await require_role(ctx, view)
     owner = role.params if name.startswith("token_") else role
-    value = with_nulls(_role_response(ctx, role), owner, like_vault=ctx.like_vault)[name]
+    value = with_nulls(_role_response(ctx, role), owner, like_vault=ctx.vault_api)[name]
     return Response(data={name: value, field: value})
 
 

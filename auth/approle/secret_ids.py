@@ -215,7 +215,7 @@ async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
     _, _, secret = await _load_requested_secret_id(ctx, view)
     if secret.ended(ctx.now):
         raise NotFound("the secret ID does not exist or has expired")
-    never = "0001-01-01T00:00:00Z" if ctx.like_vault else None
+    never = "0001-01-01T00:00:00Z" if ctx.vault_api else None
     return Response(
         data={
             "cidr_list": list(secret.cidrs),

@@ -320,7 +320,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
         with in_lane(url_address(url)):
             principal: signed_request.Principal | None = await ctx.compute(signed_request.caller_identity, url, request)
     except Unavailable as error:
-        raise (FailedPrecondition(error.message) if ctx.like_vault else error) from None
+        raise (FailedPrecondition(error.message) if ctx.vault_api else error) from None
     if principal is None:
         raise LoginRejected("STS rejected the signature")
     who = principals.parse(principal.arn)

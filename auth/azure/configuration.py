@@ -15,7 +15,7 @@ from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import Duration, HandlerContext, Integer, Redacted, StorageView, Text
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
-from holdfast.core.plugin.declared import defaults, no_effect, parameters, response, updated
+from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
 from holdfast.core.plugin.helpers.credentials.root_settings import (
@@ -26,7 +26,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
 )
 from holdfast.core.plugin.helpers.http_json import JsonResponse, Server
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.presentation import Format, Presentation
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument, Rejected
 
@@ -55,9 +55,6 @@ _SECRET_URLS = ("token_url", "resource_manager_url", "graph_url")
 
 _VARIABLES = {"tenant_id": "AZURE_TENANT_ID", "resource": "AZURE_AD_RESOURCE", "environment": "AZURE_ENVIRONMENT"}
 _CREDENTIAL_VARIABLES = {"client_id": "AZURE_CLIENT_ID", "client_secret": "AZURE_CLIENT_SECRET"}
-
-_RESET = ("max_retries", "max_retry_delay", "retry_delay", "root_password_ttl")
-"""The parameters that a write in Vault mode resets if it omits them."""
 
 _NO_RETRIES = no_effect("the client retries a failed login")
 _SECRET_TTL_S = 4380 * 3600
@@ -166,8 +163,7 @@ def access_token(config: Config, api: str = "resource_manager_url") -> str:
 
 
 async def _from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
-    resets = {name: defaults(Config)[name] for name in _RESET if ctx.like_vault and ctx.data[name] is None}
-    config = updated(before or Config, {**ctx.data, **resets, "client_secret": None})
+    config = updated(before or Config, {**ctx.data, "client_secret": None})
     _check_cloud(config)
     effective_config(config, vault_mode=ctx.vault_mode)
     names = ("client_id", *_SECRET_URLS)
@@ -199,7 +195,6 @@ SETTINGS = Settings(
     help="Configure the Azure tenant and its signing keys.",
     deletes=True,
     merges=True,
-    presentation=Presentation(vault_resets=("root_password_ttl",)),  # the rest of _RESET has no effect
 )
 
 

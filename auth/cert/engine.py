@@ -354,7 +354,7 @@ class _CertRoles(Roles[Role]):
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
         data = await super().to_response(ctx, view, record)
-        return data | {"display_name": record.display_name or self.named(ctx)} if ctx.like_vault else data
+        return data | {"display_name": record.display_name or self.named(ctx)} if ctx.vault_api else data
 
 
 _SETTINGS = Settings(

@@ -46,7 +46,7 @@ class Records[T: msgspec.Struct](ABC):
     """
 
     _resets: Sequence[str] = ()
-    """The parameters that a write in Vault mode resets if it omits them."""
+    """The parameters that a write through Vault's API resets if it omits them."""
 
     _are_accounts = False
     """Whether the records are users or roles, which have the field `account_created`."""
@@ -170,7 +170,7 @@ class Records[T: msgspec.Struct](ABC):
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         record = await self.require(ctx, view)
-        return Response(data=with_nulls(await self.to_response(ctx, view, record), record, like_vault=ctx.like_vault))
+        return Response(data=with_nulls(await self.to_response(ctx, view, record), record, like_vault=ctx.vault_api))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = self.named(ctx)
@@ -186,7 +186,7 @@ class Records[T: msgspec.Struct](ABC):
             record = msgspec.structs.replace(record, account_created=created)
         warnings = (*warnings, *insecure.accept(self.grant_risks(record)))
         self.put(view, name, record)
-        return Response(warnings=warnings, status=200 if ctx.like_vault and self.warns_in_vault(record) else 0)
+        return Response(warnings=warnings, status=200 if ctx.vault_api and self.warns_in_vault(record) else 0)
 
     def warns_in_vault(self, record: T) -> bool:  # noqa: ARG002
         """Return whether Vault answers the write of a record with a warning, and so with status 200."""

@@ -45,7 +45,7 @@ def login_handler(
         except LoginRejected as rejected:
             counts = not isinstance(rejected, LoginRejectedWithoutGuess)
             error = LoginDenied(generic_error, why=str(rejected), counts=counts)
-            if ctx.like_vault and isinstance(rejected, LoginUnverifiable):
+            if ctx.vault_api and isinstance(rejected, LoginUnverifiable):
                 error.details["kind"] = "unverifiable"
             raise error from None
 

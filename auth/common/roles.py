@@ -108,7 +108,7 @@ class Roles[T: AnyRole](Records[T]):
     aliases: maps a token parameter to an additional deprecated name that this auth method accepts for it. That name is
         used only if the request has neither the parameter nor its usual deprecated name.
     gated: parameters that releases before 0.3.0 would not enforce. Setting one requires that feature level.
-    resets: parameters that a write in Vault mode sets to their defaults if it omits them.
+    resets: parameters that a write through Vault's API sets to their defaults if it omits them.
     """
 
     _are_accounts = True
@@ -180,7 +180,7 @@ class Roles[T: AnyRole](Records[T]):
             if updates.get(name):
                 (await view.feature_level()).require(FeatureLevel.V0_3, name)
         data = {**ctx.data}
-        if ctx.like_vault:
+        if ctx.vault_api:
             data |= {name: defaults(self.kind)[name] for name in self._resets if data[name] is None}
         for name, alias in self._aliases.items():
             if data[_OLDER[name]] is None:

@@ -26,7 +26,7 @@ class Settings[T]:
     make: builds the record from a request and the existing record; raises InvalidArgument.
     show: returns the response fields, without secrets. path: the API and storage path.
     default: used until a record is written. deletes: whether the path supports delete, as in Vault.
-    vault_default: returns what a read in Vault mode shows until a record is written (None for 404), if not `default`.
+    vault_default: returns what Vault's API shows until a record is written (None for 404), if not `default`.
     stays: returns the values that omitted parameters keep. If None, a write replaces the whole record, as some of
         Vault's do, unless `merges` says that `make` keeps them (`declared.updated`).
     risks: returns a record's insecure settings (`common/insecure.py`).
@@ -133,11 +133,11 @@ class Settings[T]:
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         settings = await self.find(view)
-        if ctx.like_vault and self._vault_default and await view.get(self._path) is None:
+        if ctx.vault_api and self._vault_default and await view.get(self._path) is None:
             settings = self._vault_default()
         if settings is None:
             raise NotFound("the auth method is not configured")
-        data = with_nulls(self._show(settings), settings, like_vault=ctx.like_vault)
+        data = with_nulls(self._show(settings), settings, like_vault=ctx.vault_api)
         return Response(data=data, warnings=self._advice(settings))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:

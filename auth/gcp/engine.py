@@ -535,7 +535,7 @@ class _Roles(Roles[Role]):
         return await self._write(msgspec.structs.replace(ctx, data=data), view)
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return msgspec.structs.replace(await super()._write(ctx, view), status=200 if ctx.like_vault else 0)
+        return msgspec.structs.replace(await super()._write(ctx, view), status=200 if ctx.vault_api else 0)
 
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None

@@ -506,13 +506,18 @@ class _JwtRoles(Roles[Role]):
     ) -> RecordWithWarnings[Role]:
         """Build a role, and choose its type if a new role has no role_type.
 
-        Such a role accepts both JWT logins (the default in release 0.2.0) and OIDC logins (Vault's default). However,
-        if it has allowed_redirect_uris and no bound_* constraint, it accepts only OIDC logins, because it would
-        otherwise accept every JWT of its issuer.
+        Such a role accepts both JWT logins and OIDC logins. However, if it has allowed_redirect_uris and no bound_*
+        constraint, it accepts only OIDC logins, because it would otherwise accept every JWT of its issuer.
 
-        In Vault mode, role_type defaults to oidc in every write that has allowed_redirect_uris.
+        Through Vault's API, role_type defaults to oidc in a write that has allowed_redirect_uris. Such a write to a
+        role of type jwt is rejected, because it would open the role to OIDC logins.
         """
-        if ctx.like_vault and ctx.data["allowed_redirect_uris"] and not ctx.data["role_type"]:
+        if ctx.vault_api and ctx.data["allowed_redirect_uris"] and not ctx.data["role_type"]:
+            if before is not None and before.role_type == "jwt" and not before.is_untyped:
+                raise InvalidArgument(
+                    "the role has role_type jwt, but allowed_redirect_uris is for OIDC logins: send role_type too",
+                    field="role_type",
+                )
             ctx = msgspec.structs.replace(ctx, data={**ctx.data, "role_type": "oidc"})
         if ctx.data["role_type"] is not None:
             before = before and msgspec.structs.replace(before, is_untyped=False)

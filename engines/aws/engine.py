@@ -45,7 +45,6 @@ from holdfast.core.plugin.presentation import (
     UNCONFIRMED,
     EnginePresentation,
     Format,
-    Presentation,
     masked,
     unmasked,
 )
@@ -193,7 +192,6 @@ class AwsEngine:
                         self.write_root,
                         "Create or update the configuration. Omitted parameters keep their values.",
                         parameters(RootConfig),
-                        presentation=Presentation(vault_resets=("username_template",)),
                     ),
                 },
                 "The credentials and endpoints that the engine uses to call AWS.",
@@ -241,9 +239,7 @@ class AwsEngine:
 
     async def write_root(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the root configuration. Omitted parameters keep their values."""
-        before = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-        if ctx.like_vault:
-            before = msgspec.structs.replace(before, username_template="")
+        before = await load_root(view)
         root = updated(before, ctx.data)
         if before.access_key != root.access_key:
             secret_key = ctx.data["secret_key"] or ""
@@ -291,7 +287,7 @@ class AwsEngine:
         role = await self._roles.load(ctx, view)
         insecure.enforce(role_risks(role))
         check_issuable(role)
-        root = await load_root(view, vault_mode=ctx.vault_mode)
+        root = await load_root(view)
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
         if role.has_one_path and not ctx.path.startswith(path := "creds/" if kind == USER else "sts/"):
@@ -375,10 +371,10 @@ class AwsEngine:
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Apply the current TTLs of config/lease.
 
-        Raises RenewalRejected if the role no longer issues IAM users, except in Vault mode.
+        Raises RenewalRejected if the role no longer issues IAM users.
         """
         role = await find(view, f"{ROLES}/{context.path.partition('/')[2]}", Role)
-        if not context.vault_mode and (role is None or USER not in role.credential_types):
+        if role is None or USER not in role.credential_types:
             raise RenewalRejected(
                 "the lease cannot be renewed because its role has been deleted or no longer issues IAM users"
             )
@@ -393,7 +389,7 @@ class AwsEngine:
         name = context.private.get("username")
         if not name:
             return
-        root = await load_root(view, vault_mode=context.vault_mode)
+        root = await load_root(view)
         found = await self._threads.undo(self._cloud.remove_user, root, name)
         if not found:
             await self._check_account(context, root)
@@ -418,7 +414,7 @@ class AwsEngine:
         return await do_first_due(context, view, steps) or await self._static.expedite(context, view)
 
     async def _run_legacy_rotation_step(self, context: PeriodicContext, view: StorageView, _name: str) -> None:
-        root = await load_root(view, vault_mode=context.vault_mode)
+        root = await load_root(view)
         await self.removals.run_step(context, view, rotation_name(root))
 
     async def _remove(self, removal: Removal, view: StorageView) -> None:
@@ -426,7 +422,7 @@ class AwsEngine:
         if not user:
             await self._root.remove(removal, view)
             return
-        root = await load_root(view, vault_mode=removal.vault_mode)
+        root = await load_root(view)
         until = Deadline(SIDE_EFFECT_S / 2)
         if key_id := removal.obligation.target.get("key_id"):
             removal.was_found = await self._threads(self._cloud.remove_key, root, user, key_id, until)

@@ -53,7 +53,7 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
         Texts("The regions of sts_fallback_endpoints, in the same order.", distinct=False, if_empty=IfEmpty.NOTHING),
     ] = ()
     max_retries: Annotated[
-        int, Integer("In Vault mode, how often a throttled or failed call is retried. -1 means 3 times.", minimum=-1)
+        int, Integer("How often a throttled or failed call is retried. -1 means 3 times.", minimum=-1)
     ] = -1
     username_template: Annotated[str, Text("The template for the names of users and sessions.", bytes_max=2048)] = ""
     disable_automated_rotation: DisableRotation = False
@@ -66,14 +66,10 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return "<RootConfig>"
 
-    def for_calls(self, *, vault_mode: bool) -> Self:
-        """Return the configuration to call AWS with, which must not be stored. Only Vault mode retries calls."""
-        return self if vault_mode else msgspec.structs.replace(self, max_retries=0)
 
-
-async def load_root(view: StorageView, *, vault_mode: bool) -> RootConfig:
-    """Return the configuration to call AWS with."""
-    return (await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()).for_calls(vault_mode=vault_mode)
+async def load_root(view: StorageView) -> RootConfig:
+    """Return the stored configuration, or the default one."""
+    return await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
 
 
 class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -148,7 +144,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     ] = False
     written: Written = ()
     has_one_path: bool = False
-    """Whether only creds/ issues IAM users, and only sts/ other credentials. In Vault mode, writing `arn` sets it."""
+    """Whether only creds/ issues IAM users, and only sts/ other credentials. Writing `arn` sets it."""
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):

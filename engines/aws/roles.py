@@ -73,7 +73,7 @@ class Roles(Folder[Role]):
             if before is not None and data["vault_session_names"] is None:  # Vault's clients never send it
                 sent["vault_session_names"] = before.vault_session_names
             data, before = _translate_legacy_parameters(sent, **legacy), None
-        role = updated(before or Role, data, has_one_path=ctx.vault_mode and "arn" in legacy)
+        role = updated(before or Role, data, has_one_path="arn" in legacy)
         for name, kinds in _VALID_CREDENTIAL_TYPES.items():
             if getattr(role, name) and getattr(role, name) != BLANK and not set(kinds) & set(role.credential_types):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
@@ -84,7 +84,7 @@ class Roles(Folder[Role]):
         self.save(ctx, view, role)
         legacy_warnings = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)
         if legacy:  # Vault warns too
-            return Response(warnings=warnings + legacy_warnings, status=200 if ctx.like_vault else 0)
+            return Response(warnings=warnings + legacy_warnings, status=200 if ctx.vault_api else 0)
         return Response(warnings=warnings)
 
 

@@ -50,10 +50,10 @@ class RootKey:
         rotating = msgspec.structs.replace(root, changing=now)
         save(view, _PATH, rotating)
         await OBLIGATIONS.save(view, name, rotation_obligation(rotating, now + LATE_S))
-        caller, new_keys = root.for_calls(vault_mode=ctx.vault_mode), list[AccessKey]()
+        new_keys: list[AccessKey] = []
 
         async def do(context: SideEffectContext) -> Mapping[str, Any]:
-            new_keys.append(await self._threads(self._cloud.change_key, caller, "", root.access_key, context.until))
+            new_keys.append(await self._threads(self._cloud.change_key, root, "", root.access_key, context.until))
             return {"access_key": new_keys[-1].key_id}
 
         async def ended(view: StorageView, **changes: Any) -> None:
@@ -89,9 +89,8 @@ class RootKey:
         root = msgspec.structs.replace(stored, retired_secret="")
         if not removal.removed_mount:  # the propagation delay has passed
             save(view, _PATH, root)
-        caller = root.for_calls(vault_mode=removal.vault_mode)
         with using_root_key(is_new=bool(removal.removed_mount and stored.retired_secret)):
-            await self._threads(self._clean, caller, target, removal.now, Deadline(SIDE_EFFECT_S / 2))
+            await self._threads(self._clean, root, target, removal.now, Deadline(SIDE_EFFECT_S / 2))
         if (root.changing, root.retired) == (target["since"], target["retired"]):
             save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))
 

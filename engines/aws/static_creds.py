@@ -28,7 +28,7 @@ from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, SideEffectContext, Threads
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.obligations import search_for_key
-from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole, load_root
+from holdfast.engines.aws.records import STATIC, RootConfig, StaticRole, load_root
 from holdfast.proto.errors import FailedPrecondition
 
 _PARAMETERS: Mapping[str, Field] = {
@@ -96,7 +96,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create a static role and its first access key, or update the rotation period."""
         if ctx.data["username"] and await self.find(ctx, view) is None:
-            root = await load_root(view, vault_mode=ctx.vault_mode)
+            root = await load_root(view)
             user_id = await ctx.compute(self._cloud.user_id, root, ctx.data["username"], Deadline(SIDE_EFFECT_S / 3))
             ctx = msgspec.structs.replace(ctx, data={**ctx.data, "id": user_id})
         written = await super().write(ctx, view)
@@ -110,7 +110,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
             return Response()
         if role.next_password and not role.tries:
             raise FailedPrecondition("a rotation of this key is in progress: retry in a minute")
-        root = await load_root(view, vault_mode=ctx.vault_mode)
+        root = await load_root(view)
         missing: set[str] = set()
 
         async def do(context: SideEffectContext) -> None:
@@ -135,10 +135,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         return Response(act=SideEffect(do=do, record=record))
 
     async def _system(self, view: StorageView, role: StaticRole) -> RootConfig:  # noqa: ARG002
-        return await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-
-    def _adapt(self, context: HandlerContext | PeriodicContext, system: RootConfig) -> RootConfig:
-        return system.for_calls(vault_mode=context.vault_mode)
+        return await load_root(view)
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: RootConfig) -> str:  # noqa: ARG002
         """Return a placeholder for the pending key, since AWS generates the real one."""

@@ -740,7 +740,7 @@ class DatabaseEngine:
         if role is None:
             raise RenewalRejected("the lease's role no longer exists: request credentials from another role")
         config = await find(view, CONFIG, private["db_name"], Config)
-        if config is None or not (context.vault_mode or is_allowed(config, private["role"])):
+        if config is None or not is_allowed(config, private["role"]):
             raise RenewalRejected(
                 "the lease's connection no longer exists or no longer allows its role: see allowed_roles in"
                 " config/<name>"

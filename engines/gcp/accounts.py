@@ -194,7 +194,7 @@ class Accounts(Folder[Account]):
     async def load(self, ctx: HandlerContext, view: StorageView) -> Account:
         """Return the account that the request depends on. Vault treats a write to a missing one as a creation."""
         creates = ctx.operation is not Operation.READ and (self.path == ROLESETS or ctx.path.endswith("/rotate-key"))
-        if ctx.like_vault and creates and await self.find(ctx, view) is None:
+        if ctx.vault_api and creates and await self.find(ctx, view) is None:
             raise Unimplemented(f"the account does not exist: create it at {self.path}/<name>")
         return await super().load(ctx, view)
 

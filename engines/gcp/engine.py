@@ -227,7 +227,7 @@ class GcpEngine:
         if config is None:
             raise NotFound("the engine is not configured")
         data = {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, **response(config)}
-        if complete is not None and not ctx.like_vault:
+        if complete is not None and not ctx.vault_api:
             data["service_account_email"] = config.service_account_email or complete.credentials.client_email
         return Response(data=data)
 

@@ -224,8 +224,8 @@ async def delete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete versions."""
     numbers = ctx.data["versions"]
     secret = await load_for_update(ctx, view)
-    if secret is not None and ((live := _live_versions(ctx, secret, numbers)) or ctx.vault_mode):
-        await store(ctx, view, secret, _with_deleted(ctx, secret, live))
+    if secret is not None:
+        await store(ctx, view, secret, _with_deleted(ctx, secret, _live_versions(ctx, secret, numbers)))
     return _EMPTY_RESPONSE
 
 
@@ -243,8 +243,7 @@ async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     secret = await load_for_update(ctx, view)
     if secret is not None:
         changed = secret.with_undeleted(numbers, ctx.now, await read_settings(view, vault_mode=ctx.vault_mode))
-        if changed is not secret or ctx.vault_mode:
-            await store(ctx, view, secret, attributed(ctx, without_deletions(changed, numbers), "undelete"))
+        await store(ctx, view, secret, attributed(ctx, without_deletions(changed, numbers), "undelete"))
     return _EMPTY_RESPONSE
 
 

@@ -190,7 +190,7 @@ def _options(cas: Integer) -> Mapping[str, Field]:
 
 
 VAULT_OPTIONS = _options(_NullIsZero(_CAS_HELP))
-"""The options in Vault mode, where a null `cas` is still a check."""
+"""The options of Vault's API, where a null `cas` is still a check."""
 
 PATCH: Mapping[str, Field] = {
     "data": Object("The secret, a JSON object of at most 1 MiB.", secret=True),

@@ -88,7 +88,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     text = decode_unversioned(record).data
     response = await respond_with(ctx, text)
     data = await json_worker.run(_refresh_fields, text) if response.data is None else response.data
-    default_s = (ctx.lease_ttl_s or ctx.longest_ttl_s) if ctx.like_vault else ctx.mount_ttl_s
+    default_s = (ctx.lease_ttl_s or ctx.longest_ttl_s) if ctx.vault_api else ctx.mount_ttl_s
     return msgspec.structs.replace(response, lease_duration_s=_refresh_s(data) or default_s)
 
 

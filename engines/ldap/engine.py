@@ -51,7 +51,6 @@ from holdfast.core.plugin.presentation import (
     UNCONFIRMED,
     EnginePresentation,
     Format,
-    Presentation,
     masked,
     unmasked,
 )
@@ -163,7 +162,6 @@ class LdapEngine:
                         self.write_config,
                         "Create or update the configuration. Omitted parameters keep their values.",
                         parameters(Config),
-                        presentation=Presentation(vault_resets=("length", "credential_type")),
                     ),
                     Operation.DELETE: OperationSpec(self.delete_config, "Delete the connection to the directory."),
                 },
@@ -216,8 +214,6 @@ class LdapEngine:
         password is never sent to another server.
         """
         before = await find(view, f"{CONFIG}/{ROOT}", Config)
-        if ctx.like_vault and before is not None:
-            before = msgspec.structs.replace(before, length=0, credential_type="password")
         config = await updated_endpoint(ctx, view, before or Config, ("ttl", "max_ttl", "credential_type"))
         same_login = before is not None and (before.url, before.binddn) == (config.url, config.binddn)
         password = ctx.data["bindpass"] or (before.password if before is not None and same_login else "")
@@ -230,7 +226,7 @@ class LdapEngine:
             password=password,
             next_password=config.next_password if same_login else "",  # it may already be in effect
         )
-        if ctx.vault_mode and ctx.data["userattr"] is not None:  # a snapshot import uses gRPC
+        if ctx.data["userattr"] is not None:
             config = msgspec.structs.replace(config, is_userattr_cleared=not config.userattr)
         warnings = insecure.accept(config.risks())
         if before is not None and before.url != config.url:

@@ -185,8 +185,8 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         return Response(act=msgspec.structs.replace(rotation, forget=revert))
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Delete a role. In Vault mode, deleting a missing role is an error, as in Vault."""
-        if ctx.like_vault and await self.find(ctx, view) is None:
+        """Delete a role. Through Vault's API, deleting a missing role is an error, as in Vault."""
+        if ctx.vault_api and await self.find(ctx, view) is None:
             raise FailedPrecondition(
                 "queue is empty: there is no such static role to delete", details=MISSING_PREREQUISITE
             )

@@ -185,7 +185,7 @@ class PkiEngine:
         async for name, stored in stored_records(view, "roles", role.Role):
             for finding in risk_findings(f"roles/{name}", unmatchable(check_patterns, stored)):
                 yield finding
-            for finding in diagnose_purposes(f"roles/{name}", stored) if ctx.vault_mode else ():
+            for finding in diagnose_purposes(f"roles/{name}", stored):
                 yield finding
 
     def name_folders(self, pattern: str) -> Sequence[str]:
@@ -268,13 +268,13 @@ async def _save_role(
     ctx: HandlerContext, view: StorageView, data: Mapping[str, Any], current: role.Role | None
 ) -> Response:
     new_role = role.role_from_request(data, current, await view.feature_level())
-    if ctx.like_vault:
-        new_role = role.with_vault_defaults(new_role, data, await _issuer_key_type(view, new_role.issuer_ref))
-    elif ctx.vault_mode and data["serial_number_source"] == "" and new_role.serial_number_source != role.JSON_ONLY:
-        new_role = msgspec.structs.replace(new_role, serial_number_source="")  # the same effect, as an import spells it
+    if ctx.vault_api:
+        new_role = role.with_vault_defaults(new_role, await _issuer_key_type(view, new_role.issuer_ref))
+    if data["serial_number_source"] == "" and new_role.serial_number_source != role.JSON_ONLY:
+        new_role = msgspec.structs.replace(new_role, serial_number_source="")  # Vault's other spelling of json-csr
     check_other_sans(new_role)
     warnings = insecure.accept(unmatchable(check_patterns, new_role))
-    warnings += warn_of_purposes(new_role, vault_mode=ctx.vault_mode)
+    warnings += warn_of_purposes(new_role)
     ROLES.save(ctx, view, new_role)
     warning = "generate_lease was set to false, because a certificate that is not stored cannot have a lease"
     overridden = data["generate_lease"] and not new_role.generate_lease
@@ -326,7 +326,7 @@ _PUBLIC = (
     _public(
         "issuer/{issuer}/crl/delta",
         reading.delta_json_or_der,
-        "The issuer's delta CRL: revocations since the last complete CRL. In DER, or in JSON in Vault mode.",
+        "The issuer's delta CRL: revocations since the last complete CRL. In JSON through Vault's API, else DER.",
     ),
     _public("issuer/{issuer}/crl/delta/der", reading.delta_der, "An issuer's delta CRL, in DER."),
     _public("issuer/{issuer}/crl/delta/pem", reading.delta_pem, "An issuer's delta CRL, in PEM."),
@@ -504,7 +504,7 @@ _AUTHORITIES = (
             issuer_endpoints.update_issuer,
             "Update the issuer.",
             issuer_endpoints.UPDATE_FIELDS,
-            presentation=Presentation(creates=False, vault_resets=tuple(issuer_endpoints.UPDATE_FIELDS)),
+            presentation=Presentation(creates=False, vault_resets=("leaf_not_after_behavior",)),
         ),
         patch=_update(issuer_endpoints.update_issuer, "Update the issuer.", issuer_endpoints.UPDATE_FIELDS),
         delete=_update(issuer_endpoints.remove, "Delete the issuer, but not its key."),

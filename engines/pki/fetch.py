@@ -80,8 +80,8 @@ async def delta_der(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delta_json_or_der(ctx: HandlerContext, view: StorageView) -> Response:
-    """Return an issuer's delta CRL in JSON as Vault does, or else in DER as the first releases did."""
-    if not ctx.like_vault:
+    """Return an issuer's delta CRL in JSON through Vault's API, and in DER through gRPC."""
+    if not ctx.vault_api:
         return await delta_der(ctx, view)
     return Response(data={"crl": f"{await _load_pem_crl(ctx, view, delta=True)}\n"})
 

@@ -243,14 +243,14 @@ def role_from_request(data: Mapping[str, Any], current: Role | None, level: Feat
     return msgspec.structs.replace(role, key_bits=bits, generate_lease=role.generate_lease and not role.no_store)
 
 
-def with_vault_defaults(role: Role, data: Mapping[str, Any], issuer_key_type: str) -> Role:
+def with_vault_defaults(role: Role, issuer_key_type: str) -> Role:
     """Return a role with Vault's values for omitted and empty parameters. issuer_key_type: "" without an issuer."""
     default_bits = 0 if issuer_key_type == "ec" else 256
     return msgspec.structs.replace(
         role,
         signature_bits=0 if issuer_key_type == "ed25519" else role.signature_bits or default_bits,
         cn_validations=role.cn_validations or Role().cn_validations,
-        serial_number_source=JSON_OR_CSR if data["serial_number_source"] is None else data["serial_number_source"],
+        serial_number_source=role.serial_number_source or JSON_OR_CSR,
     )
 
 

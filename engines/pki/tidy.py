@@ -128,7 +128,7 @@ async def status(ctx: HandlerContext, view: StorageView) -> Response:
         data["state"] = "Inactive"
     else:
         data = _operation_to_response(latest)
-    if ctx.like_vault:
+    if ctx.vault_api:
         if latest is None:
             del data["revocation_queue_safety_buffer"]
         # Until an operation has finished, Vault has the time at which it loaded the mount.

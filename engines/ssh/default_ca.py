@@ -67,7 +67,7 @@ async def public_key(ctx: HandlerContext, view: StorageView) -> Response:
         authority = await authorities.load_issuer(view)
     except InvalidArgument:
         raise NotFound("no CA is configured") from None
-    text = format_public_key(ctx, authority) if ctx.like_vault else f"{authority.public}\n"
+    text = format_public_key(ctx, authority) if ctx.vault_api else f"{authority.public}\n"
     return Response(raw=RawBody(content_type="text/plain", body=text.encode()))
 
 
@@ -81,7 +81,7 @@ async def make_authority(ctx: HandlerContext, view: StorageView) -> Response:
         )
     authority = await from_request(ctx, view)
     await authorities.store_as_default(view, await authorities.find_issuer(view, authority.id) or authority, ctx.now)
-    is_returned = not data["private_key"] or (ctx.like_vault and data["generate_signing_key"] is None)
+    is_returned = not data["private_key"] or (ctx.vault_api and data["generate_signing_key"] is None)
     return Response(data={"public_key": format_public_key(ctx, authority)} if is_returned else None)
 
 
@@ -149,7 +149,7 @@ def _check_written(public: str, written: str) -> str:
 
 def format_public_key(ctx: HandlerContext, authority: Authority) -> str:
     """Return a CA's public key for a response."""
-    return authority.written or (f"{authority.public}\n" if ctx.like_vault else authority.public)
+    return authority.written or (f"{authority.public}\n" if ctx.vault_api else authority.public)
 
 
 PATHS = (

@@ -287,7 +287,7 @@ class SshEngine:
             role = await find(view, f"roles/{name}", _ROLES.kind)
             if isinstance(role, PasswordRole) and (name in unrestricted or role.serves(ip)):
                 role_names.append(name)
-        return Response(data={"roles": role_names or (None if ctx.like_vault else [])})
+        return Response(data={"roles": role_names or (None if ctx.vault_api else [])})
 
     # --- certificates
 
@@ -339,7 +339,7 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
         critical_options=tuple(critical.items()),
         extensions=tuple(cert_extensions.items()),
     )
-    algorithm = keys.SHA_256 if ctx.like_vault and role.algorithm_signer in ("", "default") else role.algorithm_signer
+    algorithm = keys.SHA_256 if ctx.vault_api and role.algorithm_signer in ("", "default") else role.algorithm_signer
     signer = authorities.signer_of(ctx, view, authority)
     signed = await keys.sign_certificate(template, signer, authority.public, algorithm)
     return {"serial_number": f"{serial:x}", "signed_key": f"{signed}\n"}

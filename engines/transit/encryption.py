@@ -216,7 +216,7 @@ class _CipherCache:
 
     def _context(self, item: Mapping[str, Any]) -> bytes:
         """Return an item's context. Vault ignores it for an RSA key, as for any key that is not derived."""
-        return b"" if self._ctx.like_vault and self._key.kind.family is Family.RSA else bytes(item["context"])
+        return b"" if self._ctx.vault_api and self._key.kind.family is Family.RSA else bytes(item["context"])
 
     def _associated(self, item: Mapping[str, Any]) -> bytes:
         """Return the associated data to encrypt with. Vault reports an unsuitable key or context before its syntax."""
@@ -240,7 +240,7 @@ class _CipherCache:
 
 def _check_batch(ctx: HandlerContext, name: str) -> None:
     """Raise InvalidArgument for a batch that Vault rejects as a whole. name: the parameter with an item's data."""
-    if not (ctx.like_vault and (items := ctx.data["batch_input"])):
+    if not (ctx.vault_api and (items := ctx.data["batch_input"])):
         return
     allowed = str if name == "plaintext" else str | None
     if not all(isinstance(item.get(name), allowed) for item in items):

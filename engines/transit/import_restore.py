@@ -148,7 +148,7 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
         return await _import_into_hsm(hsm, ctx, view, key, key.kind, secret, {})
     number = ctx.data["version"]
     latest = key.versions[key.latest]
-    adds_unrelated_key = ctx.like_vault and latest.public != version.public
+    adds_unrelated_key = ctx.vault_api and latest.public != version.public
     if not number and version.has_private and not latest.has_private and not adds_unrelated_key:
         number = key.latest
     if number:
@@ -200,7 +200,7 @@ async def _version_from_request(ctx: HandlerContext, view: StorageView, kind: Ke
         public = Version(created=ctx.now, public=read_public(kind, pem), has_private=False)
         return public, Material(key=b"", hmac_key=ctx.random_bytes(AES_BYTES))
     hashed = _HASHES.get((ctx.data["hash_function"] or "sha256").lower().replace("-", ""))
-    if hashed is None or (ctx.like_vault and ctx.data["hash_function"] == ""):
+    if hashed is None or (ctx.vault_api and ctx.data["hash_function"] == ""):
         raise InvalidArgument(f"hash_function must be one of {', '.join(_HASHES).upper()}", field="hash_function")
     unwrapped: bytes | None = None
     for wrapping in await store.unwrapping_keys(view):

@@ -49,7 +49,7 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
     for number in versions:
         secret = None if what in _PUBLIC_EXPORT_TYPES else await store.material(view, key, number)
         exported[str(number)] = _export_version(key, number, secret, what)
-    if what == CHAIN and ctx.like_vault and not all(exported.values()):
+    if what == CHAIN and ctx.vault_api and not all(exported.values()):
         raise InvalidArgument(
             "a requested version has no certificate chain: add one at keys/<name>/set-certificate",
             details=MISSING_PREREQUISITE,

@@ -48,7 +48,7 @@ CREATE = {
     "parameter_set": PARAMETER_SET,
     "key_size": Integer(
         f"For type hmac: the key size, {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes. Defaults to {HMAC_BYTES_MIN},"
-        " except in Vault mode.",
+        " except in Vault's API, which requires it.",
         default=0,
     ),
     "derived": DERIVED,
@@ -102,7 +102,7 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
     if kind.family is not Family.HMAC and size:
         raise InvalidArgument("key_size is valid only for keys of type hmac", field="key_size")
     if kind.family is Family.HMAC:
-        if ctx.like_vault and not size:
+        if ctx.vault_api and not size:
             raise InvalidArgument(
                 f"key_size is missing: set {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX}",
                 field="key_size",

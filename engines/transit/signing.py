@@ -172,7 +172,7 @@ def _verified_parameter(ctx: HandlerContext) -> str:
     """Return which of "signature" and "hmac" a request verifies. In Vault, a signature takes precedence."""
     items = ctx.data["batch_input"] or (ctx.data,)
     supplied = {name for name in ("signature", "hmac") if any(item.get(name) for item in items)}
-    if ctx.like_vault and all(item.get("signature") is not None for item in items):
+    if ctx.vault_api and all(item.get("signature") is not None for item in items):
         supplied = {"signature"}
     if len(supplied) != 1 or not all(item.get(*supplied) for item in items):
         raise InvalidArgument(
@@ -206,7 +206,7 @@ async def _hmac(hsm: Hsm, key: Key, secrets: store.MaterialCache, version: int, 
 
 async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key) -> Response:
     requested = (ctx.fields.get("algorithm"), ctx.data["hash_algorithm"], ctx.data["algorithm"])
-    if ctx.like_vault and next((name for name in requested if name is not None), None) == "":
+    if ctx.vault_api and next((name for name in requested if name is not None), None) == "":
         raise InvalidArgument("hash_algorithm is empty: name a hash function, or omit it", field="hash_algorithm")
     algorithm, secrets = _algorithm(ctx, "hash_algorithm", HASHES), store.MaterialCache(view, key)
 
@@ -237,7 +237,7 @@ def _signature_options(ctx: HandlerContext, key: Key) -> SignatureOptions:
         algorithm=algorithm or PSS,
         salt=used(data["salt_length"]) or "auto",
         prehashed=data["prehashed"],
-        any_digest=ctx.like_vault and data["prehashed"],
+        any_digest=ctx.vault_api and data["prehashed"],
     )
     form.check(key.kind)
     return form

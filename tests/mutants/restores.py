@@ -34,8 +34,8 @@ MUTANTS = (
         Edit(
             "core/plugin/helpers/credentials/static_roles.py",
             "StaticRoles._test_login",
-            "self._log_in(self._adapt(ctx, await self._system(view, role)), role, until)",
-            "self._set(self._adapt(ctx, await self._system(view, role)), role, role.password, until, again=ctx.now)",
+            "self._log_in(await self._system(view, role), role, until)",
+            "self._set(await self._system(view, role), role, role.password, until, again=ctx.now)",
         ),
         (_LEDGER,),
     ),

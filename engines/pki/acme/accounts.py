@@ -209,7 +209,7 @@ async def delete_eab_key(ctx: HandlerContext, view: StorageView) -> Response:
     view.delete(path)
     if not existed:
         return Response(warnings=("no EAB key with this id exists: an account may have used it",))
-    return Response(warnings=("the EAB key was deleted",) if ctx.like_vault else ())  # Vault's status is 200
+    return Response(warnings=("the EAB key was deleted",) if ctx.vault_api else ())  # Vault's status is 200
 
 
 def _eab_to_response(binding: EabKey) -> dict[str, str]:

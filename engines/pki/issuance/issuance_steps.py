@@ -71,13 +71,13 @@ async def sign_and_store(
         issuer = msgspec.structs.replace(issuer, beyond=instead_of_err)
     warnings: list[str] = []
     not_after = expiry(ctx, issuer, role, warnings)
-    purposes = select_purposes(role, vault_mode=ctx.vault_mode)
+    purposes = select_purposes(role)
     if all(oid != x509.ExtendedKeyUsage.oid.dotted_string for oid, _, _ in plan.extensions):  # else the CSR's apply
         warnings += purposes.warnings
     plan = msgspec.structs.replace(
         plan,
         serial=records.new_serial(ctx),
-        not_before=int(ctx.now.timestamp()) - (role.not_before_duration or (_BACKDATE_S if ctx.vault_mode else 0)),
+        not_before=int(ctx.now.timestamp()) - (role.not_before_duration or _BACKDATE_S),
         not_after=not_after,
         key_usage=usages(role.key_usage),
         purposes=purposes.oids,
@@ -111,7 +111,7 @@ async def sign_and_store(
 
 def effective_signature_bits(ctx: HandlerContext, bits: int, key_type: str) -> int:
     """Return the size of the hash for a signer's key type. Vault always matches the curve of an EC key."""
-    return 0 if key_type == "ec" and ctx.like_vault else bits
+    return 0 if key_type == "ec" and ctx.vault_api else bits
 
 
 def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str]) -> int:

@@ -111,7 +111,7 @@ async def _load_role(ctx: HandlerContext, view: StorageView) -> Role:
 
 async def _check_issuer_first(ctx: HandlerContext, view: StorageView, role: Role, parameter: str) -> None:
     """If a parameter is empty, raise the error for a missing issuer before that for the parameter, as Vault does."""
-    if ctx.like_vault and not ctx.data[parameter]:
+    if ctx.vault_api and not ctx.data[parameter]:
         await records.resolve_issuer(view, ctx.fields.get("issuer") or role.issuer_ref)
 
 
@@ -145,10 +145,10 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     check_key(role, *keys.type_and_bits(public))
     requested_sans, cn = names.parse_requested_sans(data), data["common_name"]
     supplied: dict[str, str | Sequence[str]] = {}
-    if role.use_csr_common_name and (csr_name := names.csr_common_name(request, use_last=ctx.like_vault)):
+    if role.use_csr_common_name and (csr_name := names.csr_common_name(request, use_last=ctx.vault_api)):
         cn = supplied["common_name"] = csr_name
     if role.serial_number_source != JSON_ONLY and not data["serial_number"]:
-        supplied["serial_number"] = names.csr_serial_number(request, use_last=ctx.like_vault)
+        supplied["serial_number"] = names.csr_serial_number(request, use_last=ctx.vault_api)
         data = {**data, "serial_number": supplied["serial_number"]}
     warnings: tuple[str, ...] = ()
     if not data["user_ids"]:
@@ -158,7 +158,7 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
         data = {**data, "user_ids": user_ids}
     if role.use_csr_sans:
         in_csr = names.csr_sans(request)
-        others = dict.fromkeys((*(requested_sans.others if ctx.like_vault else ()), *in_csr.others))
+        others = dict.fromkeys((*(requested_sans.others if ctx.vault_api else ()), *in_csr.others))
         requested_sans = msgspec.structs.replace(in_csr, others=tuple(others))
         supplied |= csr_parameters.from_sans(in_csr, cn)
     await csr_parameters.authorize(ctx, supplied)
@@ -185,7 +185,7 @@ async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
     plan = CertificateTemplate(
         public=keys.public_der(public),
         request=request_der,
-        reencode_request=ctx.like_vault,
+        reencode_request=ctx.vault_api,
         extensions=copy_extensions(request, usages(csr_key_usage(request))),
     )
     return await sign_and_store(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), plan)

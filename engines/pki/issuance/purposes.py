@@ -1,7 +1,7 @@
 """Selects the extended key usages of a role's certificates. Pure.
 
-A certificate without the extension is valid for every purpose (RFC 5280, 4.2.1.12). Vault mode therefore ignores the
-names that Vault ignores only if another usage remains.
+A certificate without the extension is valid for every purpose (RFC 5280, 4.2.1.12). The names that Vault ignores are
+therefore ignored only if another usage remains.
 """
 
 from typing import NamedTuple
@@ -33,28 +33,28 @@ class Purposes(NamedTuple):
         return (f"{_describe_ignored(self.ignored)}: {_REMEDY}",) if self.ignored else ()
 
 
-def select_purposes(role: Role, *, vault_mode: bool) -> Purposes:
+def select_purposes(role: Role) -> Purposes:
     """Return the usages that a role's flags, names and OIDs give."""
     by_flag = [name for flag, name in usages.FLAGS.items() if getattr(role, flag)]
     names = role.ext_key_usage
-    if vault_mode and names and not _is_restricted_only_in_holdfast(role):
+    if names and not _is_restricted_only_in_holdfast(role):
         names = tuple(filter(usages.is_known_to_vault, names))
     oids = tuple(dict.fromkeys((*usages.to_oids((*by_flag, *names)), *role.ext_key_usage_oids)))
     ignored = (name for name in role.ext_key_usage if name and set(usages.to_oids([name])).isdisjoint(oids))
     return Purposes(oids, tuple(ignored))
 
 
-def warn_of_purposes(role: Role, *, vault_mode: bool) -> tuple[str, ...]:
+def warn_of_purposes(role: Role) -> tuple[str, ...]:
     """Return the warnings for the write of a role. A migration from Vault lists them in its report."""
-    honored = (f"{_HONORED}: {_REMEDY}",) if vault_mode and _is_restricted_only_in_holdfast(role) else ()
-    return *honored, *select_purposes(role, vault_mode=vault_mode).warnings
+    honored = (f"{_HONORED}: {_REMEDY}",) if _is_restricted_only_in_holdfast(role) else ()
+    return *honored, *select_purposes(role).warnings
 
 
 def diagnose_purposes(path: str, role: Role) -> list[Finding]:
-    """Report a role whose certificates in Vault mode differ from Vault's, or lack a usage that it names."""
+    """Report a role whose certificates differ from Vault's, or lack a usage that it names."""
     if _is_restricted_only_in_holdfast(role):
         return [Finding(path, _HONORED, _REMEDY)]
-    ignored = tuple(name for name in select_purposes(role, vault_mode=True).ignored if usages.to_oids([name]))
+    ignored = tuple(name for name in select_purposes(role).ignored if usages.to_oids([name]))
     return [Finding(path, _describe_ignored(ignored), _REMEDY)] if ignored else []
 
 

@@ -183,7 +183,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     certificate = await signer_of(ctx, view, key).sign(certificates.sign, plan, _self_signing(ctx, key))
     issuer_id = await issuer_endpoints.add(ctx, view, certificate, data["issuer_name"])
     issuer = (await records.resolve_issuer(view, issuer_id))[1]
-    if ctx.like_vault:  # Vault signs a root's CRLs as it signed the root
+    if ctx.vault_api:  # Vault signs a root's CRLs as it signed the root
         issuer = msgspec.structs.replace(issuer, revocation_algorithm=certificates.algorithm_of(certificate))
         records.save(view, f"issuers/{issuer_id}", issuer)
     body = {**format_certificate(data, certificate, issuer, key.private if ctx.fields["kind"] == EXPORTED else None)}
@@ -281,12 +281,12 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         not_after=not_after,
         key_usage=certificates.usages(data["key_usage"]),
         name_constraints=_name_constraints(data),
-        reencode_request=ctx.like_vault,
+        reencode_request=ctx.vault_api,
         urls=await urls_of(view, issuer_id, issuer),
     )
     if data["use_csr_values"]:
         plan = _with_csr_values(plan, request, data)
-        if ctx.like_vault and data["other_sans"]:
+        if ctx.vault_api and data["other_sans"]:
             plan = certificates.with_other_names(plan, names.parse_requested_sans(data).others)
     plan = await ca_subject.preserve(view, plan, request, order=data["subject_order"])
     signer = await load_signer(ctx, view, issuer)
@@ -408,9 +408,9 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, Key]:
             field="managed_key_name" if data["managed_key_name"] else "managed_key_id",
         )
     if kind == EXISTING:
-        if ctx.like_vault and data["key_bits"] is not None:
+        if ctx.vault_api and data["key_bits"] is not None:
             raise InvalidArgument("key_bits does not apply to an existing key: omit it", field="key_bits")
-        if ctx.like_vault and data.get("key_ref") == "":
+        if ctx.vault_api and data.get("key_ref") == "":
             raise InvalidArgument("key_ref is empty: name a key, or omit it for the default key", field="key_ref")
         index = await records.load_index(view)
         key_id = records.resolve(index.keys, data["key_ref"], index.key)

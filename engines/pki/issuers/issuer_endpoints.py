@@ -99,14 +99,6 @@ UPDATE_FIELDS: Mapping[str, Field] = {
     },
     "enable_aia_url_templating": Boolean("Expand templates such as {{issuer_id}} in the issuer's URLs."),
 }
-_DEFAULT_SETTINGS: Mapping[str, Any] = {
-    "issuer_name": "",
-    "leaf_not_after_behavior": "err",
-    "revocation_signature_algorithm": "",
-    "usage": USAGES,
-    "enable_aia_url_templating": False,
-    **dict.fromkeys(("manual_chain", *URLS), ()),
-}
 
 
 async def add_key(ctx: HandlerContext, view: StorageView, key: Key, name: str) -> str:
@@ -251,7 +243,7 @@ async def issuer_from_path(ctx: HandlerContext, view: StorageView) -> tuple[str,
 
 def _not_found(ctx: HandlerContext, field: str, message: str) -> HoldfastError:
     """Return the error for a missing issuer or key. Terraform recreates it only after Vault's message and status."""
-    error_class = InvalidArgument if ctx.like_vault and field in ctx.fields else NotFound
+    error_class = InvalidArgument if ctx.vault_api and field in ctx.fields else NotFound
     return error_class(message, field=field)
 
 
@@ -261,11 +253,15 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Update the issuer settings that the request contains. As in Vault, an update in Vault mode resets the others."""
+    """Update the issuer settings that the request contains.
+
+    Vault resets the omitted settings, which would let a retired issuer sign again. Here they are kept, with one
+    exception that only restricts: through Vault's API, a write resets a lenient leaf_not_after_behavior.
+    """
     issuer_id, issuer = await issuer_from_path(ctx, view)
     data, index = ctx.data, await records.load_index(view)
-    if ctx.like_vault and ctx.operation is not Operation.PATCH:
-        data = {**data, **{name: value for name, value in _DEFAULT_SETTINGS.items() if data[name] is None}}
+    if ctx.vault_api and ctx.operation is not Operation.PATCH and issuer.beyond != ALWAYS_ERR:
+        data = {**data, "leaf_not_after_behavior": data["leaf_not_after_behavior"] or "err"}
     effect = effects.PATCH_ISSUER if ctx.operation is Operation.PATCH else effects.UPDATE_ISSUER
     await effects.authorize_issuer(ctx, effect, index, issuer_id)
     if data["issuer_name"] is not None and data["issuer_name"] != index.issuers[issuer_id].name:
@@ -474,7 +470,7 @@ async def write_default_key(ctx: HandlerContext, view: StorageView) -> Response:
 async def _issuer_to_response(ctx: HandlerContext, view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
     entry, urls = (await records.load_index(view)).issuers[issuer_id], issuer.urls or Urls()
     used = _names_of_urls(urls)
-    unset = {*URLS} - used - {*issuer.cleared_urls} if used and ctx.like_vault else set()
+    unset = {*URLS} - used - {*issuer.cleared_urls} if used and ctx.vault_api else set()
     revocation = {"revocation_time": issuer.revoked, "revocation_time_rfc3339": rfc3339_of(issuer.revoked)}
     return {
         "issuer_id": issuer_id,

@@ -9,7 +9,7 @@ from support.node.core_node import CoreNode
 
 from holdfast.auth.ldap import LdapMethod
 
-pytestmark = [pytest.mark.both_modes, pytest.mark.usefixtures("vault_mode")]
+pytestmark = [pytest.mark.each_api, pytest.mark.usefixtures("vault_api")]
 
 
 @pytest.fixture(scope="module")
@@ -42,20 +42,32 @@ async def test_member_uid_with_a_capital_letter(directory: Directory, name: str,
     assert (await log_in_and_renew(node, name))["policies"] == ["default", "ops"]
 
 
-@pytest.mark.mode_difference("LDAP usernames")
-async def test_token_has_the_typed_name(directory: Directory, applies: bool) -> None:
+async def test_token_has_the_typed_name(directory: Directory, vault_api: bool) -> None:
     node = await ldap_node(directory, searches=False)
     await node.ask("update", "auth/ldap/users/bob", {"policies": "own"})
     auth = await log_in_and_renew(node, "BOB")
     assert auth["policies"] == ["default", "own"]
-    assert auth["metadata"] == {"username": "BOB" if applies else "bob"}
+    assert auth["metadata"] == {"username": "BOB" if vault_api else "bob"}
 
 
-@pytest.mark.mode_difference("LDAP letter case")
-async def test_group_alias_in_another_case(directory: Directory, applies: bool) -> None:
+async def test_alias_metadata_follows_the_mode(directory: Directory, vault_api: bool) -> None:
+    node = await ldap_node(directory, searches=False)
+
+    async def alias_metadata() -> dict[str, str]:
+        auth = await log_in_and_renew(node, "BOB")
+        (alias,) = (await node.ask("read", f"identity/entity/id/{auth['entity_id']}"))["aliases"]
+        return alias["metadata"]
+
+    assert await alias_metadata() == {"username": "bob"}
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    in_vault = {"name": "bob", "rawUsername": "BOB", "effectiveUsername": "bob"}
+    assert await alias_metadata() == (in_vault if vault_api else {"username": "bob"})
+
+
+async def test_group_alias_in_another_case(directory: Directory) -> None:
     node = await ldap_node(directory)
     group = await node.ask("update", "identity/group", {"type": "external", "policies": "ops"})
     accessor = (await node.ask("read", "sys/auth"))["ldap/"]["accessor"]
     alias = {"name": "OPS", "mount_accessor": accessor, "canonical_id": group["id"]}
     await node.ask("update", "identity/group-alias", alias)
-    assert (await log_in_and_renew(node, "bob"))["identity_policies"] == (["ops"] if applies else None)
+    assert (await log_in_and_renew(node, "bob"))["identity_policies"] == ["ops"]

@@ -199,10 +199,10 @@ async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypat
     assert len(rejected) == 1
 
 
-@pytest.mark.mode_difference("Kubernetes API server")
-async def test_invalid_host_url_is_reported_and_fails_logins(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_invalid_host_url_is_reported_and_fails_logins(vault_api: bool) -> None:
     node = await node_with("kubernetes.invalid")
     await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
     assert await findings(node) == [("auth/kubernetes/config", "warn")]
-    with pytest.raises(Unauthenticated if applies else Unavailable):
+    with pytest.raises(Unauthenticated if vault_api else Unavailable):
         await node.auth("auth/kubernetes/login", {"role": "web", "jwt": "a.b.c"}, token="")

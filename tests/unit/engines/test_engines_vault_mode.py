@@ -1,4 +1,4 @@
-"""What Vault mode changes in the PKI, SSH, LDAP, GCP and KV engines, in both modes."""
+"""What depends on Vault mode or on the API in the PKI, SSH, LDAP, GCP and KV engines."""
 
 import base64
 from contextlib import nullcontext
@@ -16,8 +16,6 @@ from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine, keys
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-
-pytestmark = pytest.mark.both_modes
 
 
 class VaultClient:
@@ -45,73 +43,108 @@ async def mount(kind: str) -> VaultClient:
     return api
 
 
-@pytest.mark.mode_difference("PKI certificates")
-async def test_vault_mode_certificate_contents(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_certificate_contents(vault_api: bool) -> None:
     api = await mount("pki")
     verbatim = parsed(await api.write("m/sign-verbatim", csr=request("a.test"), ttl="1h", signature_bits=512))
-    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == applies
-    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if applies else "sha512")
+    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == vault_api
+    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if vault_api else "sha512")
     await api.write("m/roles/r", allow_any_name=True, key_type="ec", allowed_other_sans="*")
     signed = parsed(await api.write("m/sign/r", csr=request("a.test"), ttl="1h", other_sans="1.2.3;UTF8:other"))
-    assert (b"other" in signed.tbs_certificate_bytes) == applies
+    assert (b"other" in signed.tbs_certificate_bytes) == vault_api
 
 
-@pytest.mark.mode_difference("PKI backdating")
-async def test_role_without_backdating(applies: bool) -> None:
+@pytest.mark.each_api
+@pytest.mark.usefixtures("vault_api")
+async def test_role_without_backdating_gets_30_seconds() -> None:
     api = await mount("pki")
     await api.write("m/roles/r", allow_any_name=True, key_type="ec", not_before_duration=0)
     signed = parsed(await api.write("m/sign/r", csr=request("a.test"), ttl="1h"))
-    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if applies else 3600)
+    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == 3630
 
 
-@pytest.mark.mode_difference("PKI roles")
-async def test_vault_mode_role_defaults(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_role_defaults(vault_api: bool) -> None:
     api = await mount("pki")
     await api.write("m/roles/r", serial_number_source="json")
     role = await api.write("m/roles/r", cn_validations=[], issuer_ref="later")
-    expected = (["email", "hostname"], 256, "json-csr") if applies else ([], 0, "json")
+    expected = (["email", "hostname"], 256, "json") if vault_api else ([], 0, "json")
     assert (role["cn_validations"], role["signature_bits"], role["serial_number_source"]) == expected
 
 
-@pytest.mark.mode_difference("PKI issuers", "PKI responses")
-async def test_vault_mode_issuer_responses(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_issuer_responses(vault_api: bool) -> None:
     api = await mount("pki")
-    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == ("ECDSAWithSHA256" if applies else "")
-    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == applies
-    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == applies
-    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == applies
+    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == (
+        "ECDSAWithSHA256" if vault_api else ""
+    )
+    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == vault_api
+    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == vault_api
+    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == vault_api
     for path in ("issuer/absent/pem", "key/absent"):
-        with pytest.raises(InvalidArgument if applies else NotFound, match="unable to find PKI"):
+        with pytest.raises(InvalidArgument if vault_api else NotFound, match="unable to find PKI"):
             await api.read(f"m/{path}")
-    assert (await api.send("patch", "m/issuer/root", usage="crl-signing")).data["issuer_name"] == "root"
-    assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if applies else "root")
 
 
-@pytest.mark.mode_difference("SSH CA")
-async def test_vault_mode_ssh_public_key(applies: bool) -> None:
+@pytest.mark.each_api
+@pytest.mark.usefixtures("vault_api")
+async def test_renaming_an_issuer_keeps_its_restrictions() -> None:
+    api = await mount("pki")
+    retired = await api.write(
+        "m/issuer/root",
+        usage="crl-signing",
+        leaf_not_after_behavior="always_enforce_err",
+        crl_distribution_points="http://ca.example.test/crl",
+    )
+    assert retired["issuer_name"] == "root"
+    assert await api.write("m/issuer/root", issuer_name="old") == retired | {"issuer_name": "old"}
+
+
+@pytest.mark.each_api
+async def test_write_to_an_issuer_ends_its_leniency_in_vaults_api(vault_api: bool) -> None:
+    api = await mount("pki")
+    await api.write("m/issuer/root", leaf_not_after_behavior="permit")
+    assert (await api.send("patch", "m/issuer/root", usage="crl-signing")).data["leaf_not_after_behavior"] == "permit"
+    renamed = await api.write("m/issuer/root", issuer_name="old")
+    assert renamed["leaf_not_after_behavior"] == ("err" if vault_api else "permit")
+
+
+@pytest.mark.each_api
+@pytest.mark.usefixtures("vault_api")
+async def test_ldap_configuration_keeps_omitted_settings() -> None:
+    api = await mount("ldap")
+    login = {"url": "ldaps://127.0.0.1:1", "binddn": "cn=admin", "bindpass": "secret"}
+    await api.write("m/config", **login, length=100, credential_type="phrase")
+    await api.write("m/config", **login)
+    config = await api.read("m/config")
+    assert (config["length"], config["credential_type"]) == (100, "phrase")
+
+
+@pytest.mark.each_api
+async def test_ssh_public_key(vault_api: bool) -> None:
     api, private = await mount("ssh"), keys.new_key("ed25519", 0)
     written = f"{keys.public_of(private)} ca@example.test\n"
-    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == applies
+    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == vault_api
     assert (await api.read("m/config/ca"))["public_key"] == written
-    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == applies
+    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == vault_api
     await api.send("delete", "m/config/ca")
-    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == applies
+    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == vault_api
 
 
-@pytest.mark.mode_difference("SSH certificates")
-async def test_ssh_default_signature(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_ssh_default_signature(vault_api: bool) -> None:
     api = await mount("ssh")
     await api.write("m/config/ca", key_bits=2048)
     await api.write("m/roles/r", key_type="ca", allow_user_certificates=True, allow_empty_principals=True)
     signed = base64.b64decode((await api.write("m/issue/r", key_type="ed25519"))["signed_key"].split()[1])
-    assert (b"rsa-sha2-256" if applies else b"rsa-sha2-512") in signed
+    assert (b"rsa-sha2-256" if vault_api else b"rsa-sha2-512") in signed
 
 
-@pytest.mark.mode_difference("KV version 1")
-async def test_kv_refresh_interval(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_kv_refresh_interval(vault_api: bool) -> None:
     api = await mount("kv-v1")
     await api.write("m/a", key="value")
-    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if applies else 0)
+    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if vault_api else 0)
 
 
 @pytest.mark.mode_difference("KV settings")
@@ -129,7 +162,7 @@ async def test_kv_settings_and_authors(applies: bool) -> None:
     assert ((await api.read("m/data/a"))["data"] is None) == applies
 
 
-async def test_kv_retains_no_more_than_the_limit(vault_mode: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_kv_retains_no_more_than_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     api = await mount("kv-v2")
     assert "at most 10,000" in (await api.send("update", "m/config", max_versions=50_000)).warnings[0]
     assert (await api.read("m/config"))["max_versions"] == 50_000
@@ -139,10 +172,10 @@ async def test_kv_retains_no_more_than_the_limit(vault_mode: bool, monkeypatch: 
     assert list((await api.read("m/metadata/a"))["versions"]) == ["2", "3"]
 
 
-@pytest.mark.mode_difference("internal errors")
-async def test_deleting_a_missing_ldap_static_role(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_deleting_a_missing_ldap_static_role(vault_api: bool) -> None:
     api = await mount("ldap")
-    with pytest.raises(FailedPrecondition, match="queue is empty") if applies else nullcontext():
+    with pytest.raises(FailedPrecondition, match="queue is empty") if vault_api else nullcontext():
         await api.send("delete", "m/static-role/absent")
 
 

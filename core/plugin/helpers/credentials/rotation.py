@@ -92,7 +92,6 @@ class Rotation[R: Any, S]:
     set: sets an account's password; must be idempotent. If the external system generates the password, it returns that
         one. Its `again` argument is the current time if an earlier attempt may have succeeded. Raises NothingDone or a
         HoldfastError.
-    adapt: returns the system as a request or a periodic task uses it, which may depend on Vault mode.
     destination: names a record's system, if the mount has several.
     """
 
@@ -101,7 +100,6 @@ class Rotation[R: Any, S]:
     system: Callable[[StorageView, R], Awaitable[S]]
     new: Callable[[HandlerContext | PeriodicContext, S], Awaitable[str]]
     set: SetsPassword[R, S]
-    adapt: Callable[[HandlerContext | PeriodicContext, S], S] = lambda _context, system: system
     destination: Callable[[R], str] = lambda _role: ""
 
     async def begin(self, ctx: HandlerContext, view: StorageView, name: str, before: R | None, role: R) -> Response:
@@ -114,7 +112,7 @@ class Rotation[R: Any, S]:
             role = msgspec.structs.replace(role, next_password="", reapply_at=0)
         elif before is not None and before.next_password and not before.tries:
             raise FailedPrecondition("this password is being changed: retry in a minute")
-        now, system = ctx.now.timestamp(), self.adapt(ctx, await self.system(view, role))
+        now, system = ctx.now.timestamp(), await self.system(view, role)
         password = role.next_password or await self.new(ctx, system)
         intended = msgspec.structs.replace(role, next_password=password, intended=now, due=now + CONFIRMED_S)
         self._store(view, name, before, intended)
@@ -229,7 +227,7 @@ class Rotation[R: Any, S]:
             return
         reapplying = bool(role.reapply_at) and role.reapply_at <= now
         try:
-            system = self.adapt(context, await self.system(view, role))
+            system = await self.system(view, role)
             if is_restored or not (role.next_password or reapplying):
                 if not role.next_password and schedule.change_at(role, now) > now:  # the rotation window was missed
                     self.schedule(view, name, role, role, now)

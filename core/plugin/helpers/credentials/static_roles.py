@@ -41,7 +41,7 @@ class StaticRoles[R: Any, S](Folder[R]):
 
     def __init__(self, path: str, kind: type[R], name: str = "Name of the role.", *, tree: bool = False) -> None:
         super().__init__(path, kind, "static role", name, tree=tree)
-        self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt, self._destination)
+        self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._destination)
         self.run_step = self._rotation.run_step
         self.expedite = self._rotation.expedite
         self.attention = check_records(f"{path}/", kind, self._inspect)
@@ -75,8 +75,8 @@ class StaticRoles[R: Any, S](Folder[R]):
         await manage(view, self._account(role), f"{self.path}/{name}")
         self._rotation.schedule(view, name, stored, role, now)
 
-    async def _test_login(self, ctx: HandlerContext, view: StorageView, role: R, until: Deadline) -> None:
-        await self._log_in(self._adapt(ctx, await self._system(view, role)), role, until)
+    async def _test_login(self, ctx: HandlerContext, view: StorageView, role: R, until: Deadline) -> None:  # noqa: ARG002
+        await self._log_in(await self._system(view, role), role, until)
 
     async def _begin_rotation(self, ctx: HandlerContext, view: StorageView, name: str) -> SideEffect:
         response = await self.rotate(msgspec.structs.replace(ctx, fields={"name": name}), view)
@@ -107,10 +107,6 @@ class StaticRoles[R: Any, S](Folder[R]):
     async def _log_in(self, system: S, role: R, until: Deadline) -> None:  # noqa: ARG002
         """Log in as the role's account. Raises as `ServedPassword.log_in` does."""
         raise FailedPrecondition("its engine has no such test")
-
-    def _adapt(self, context: HandlerContext | PeriodicContext, system: S) -> S:  # noqa: ARG002
-        """Return the system as this request or periodic task uses it."""
-        return system
 
     def _destination(self, role: R) -> str:  # noqa: ARG002
         """Name the role's external system, if the mount has several."""

@@ -433,10 +433,10 @@ async def test_corrupt_record_is_not_a_login_failure() -> None:
         await node.ask("read", "auth/approle/role/web")
 
 
-@pytest.mark.mode_difference("`local_secret_ids`")
-async def test_only_a_new_role_can_set_local_secret_ids(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_only_a_new_role_can_set_local_secret_ids(vault_api: bool) -> None:
     node = await started(local_secret_ids=True)
-    with pytest.raises(InvalidArgument, match="during role creation") if applies else nullcontext():
+    with pytest.raises(InvalidArgument, match="during role creation") if vault_api else nullcontext():
         await node.ask("update", "auth/approle/role/web", {"local_secret_ids": True, "token_ttl": 60})
     with pytest.raises(InvalidArgument, match="during role creation"):
         await node.ask("update", "auth/approle/role/web", {"local_secret_ids": False})

@@ -48,13 +48,13 @@ async def test_slow_server_does_not_block_password_logins(monkeypatch: pytest.Mo
     assert all(isinstance(one, Unauthenticated) for one in await asyncio.gather(*waiting, return_exceptions=True))
 
 
-@pytest.mark.both_modes
-async def test_failed_self_review_means_invalid_token(vault_mode: bool) -> None:
+@pytest.mark.each_api
+async def test_failed_self_review_means_invalid_token(vault_api: bool) -> None:
     with issuer() as server:
         server.status = 401
         with pytest.raises(Unauthenticated):
             await login(await node_with(server.url), "ended")
-        with pytest.raises(Unauthenticated) if vault_mode else pytest.raises(Unavailable, match="HTTP status 401"):
+        with pytest.raises(Unauthenticated) if vault_api else pytest.raises(Unavailable, match="HTTP status 401"):
             await login(await node_with(server.url, token_reviewer_jwt="ended, too"), "ended")
 
 

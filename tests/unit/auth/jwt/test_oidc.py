@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -163,6 +164,15 @@ async def test_a_role_without_a_type_accepts_both_kinds_of_login(provider: Issue
     with pytest.raises((InvalidArgument, Unauthenticated)):  # an ID token, whose audience the role does not bind
         await node.ask("update", "auth/oidc/login", {"jwt": provider.id_token}, token="")
     await node.ask("update", "auth/oidc/role/staff", {"role_type": "jwt"})
+    with pytest.raises(InvalidArgument, match="not an OIDC role"):
+        await begin(node, provider)
+
+
+@pytest.mark.each_api
+async def test_redirect_uris_do_not_open_a_jwt_role_to_oidc_logins(provider: Issuer, vault_api: bool) -> None:
+    node = await node_with(provider, role_type="jwt", bound_claims={"team": "ops"})
+    with pytest.raises(InvalidArgument, match="send role_type too") if vault_api else nullcontext():
+        await node.ask("update", "auth/oidc/role/staff", {"allowed_redirect_uris": "https://app.example.test/done"})
     with pytest.raises(InvalidArgument, match="not an OIDC role"):
         await begin(node, provider)
 

@@ -95,7 +95,6 @@ async def test_the_previous_root_key_is_used_while_the_new_key_propagates(aws: A
     assert [(call["key_id"], call["AccessKeyId"]) for call in aws.calls["DeleteAccessKey"]] == [(second, first)]
 
 
-@pytest.mark.vault_mode(False)
 async def test_a_renewal_checks_the_role_and_the_lease_configuration_again(aws: AwsCloud) -> None:
     rig = await started(aws)
     renewal = {"lease_id": (await rig.respond("read", "aws/creds/user")).lease_id, "increment": "2h"}
@@ -104,34 +103,28 @@ async def test_a_renewal_checks_the_role_and_the_lease_configuration_again(aws: 
     await rig.ask("delete", "aws/roles/user")
     with pytest.raises(FailedPrecondition, match="role has been deleted"):
         await rig.ask("update", "sys/leases/renew", renewal)
-    await rig.ask("update", "sys/config/vault-mode", {"enabled": True})
-    assert (await rig.respond("update", "sys/leases/renew", renewal)).lease_duration_s > 0
 
 
-@pytest.mark.mode_difference("AWS roles written with `arn`")
-async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: AwsCloud, applies: bool) -> None:
+@pytest.mark.vault_mode(False)
+async def test_a_role_written_with_arn_has_one_path(aws: AwsCloud) -> None:
     rig = await started(aws)
     await rig.ask("update", "aws/roles/old", {"arn": "arn:aws:iam::123456789012:role/a"})
     await rig.respond("read", "aws/sts/old")
-    with pytest.raises(InvalidArgument, match="only at sts/") if applies else contextlib.nullcontext():
+    with pytest.raises(InvalidArgument, match="only at sts/"):
         await rig.respond("read", "aws/creds/old")
-    assert len(aws.calls["AssumeRole"]) == (1 if applies else 2)
+    assert len(aws.calls["AssumeRole"]) == 1
 
 
-async def retrying(aws: AwsCloud, max_retries: int = -1, *, vault_mode: bool = True) -> CoreNode:
+async def retrying(aws: AwsCloud, max_retries: int = -1) -> CoreNode:
     rig = await started(aws)
-    await rig.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
     await rig.ask("update", "aws/config/root", {"max_retries": max_retries})
     return rig
 
 
-@pytest.mark.mode_difference("AWS calls")
-@pytest.mark.parametrize(("max_retries", "limit"), [(-1, 3), (0, 0), (5, 5)])
-async def test_max_retries_limits_the_retries_in_vault_mode(
-    aws: AwsCloud, max_retries: int, vault_mode: bool, applies: bool, limit: int
-) -> None:
-    retries = limit if applies else 0
-    rig = await retrying(aws, max_retries, vault_mode=vault_mode)
+@pytest.mark.vault_mode(False)
+@pytest.mark.parametrize(("max_retries", "retries"), [(-1, 3), (0, 0), (5, 5)])
+async def test_max_retries_limits_the_retries(aws: AwsCloud, max_retries: int, retries: int) -> None:
+    rig = await retrying(aws, max_retries)
     for path, operation, code, error in (
         ("aws/creds/user", "CreateUser", "Throttling", Overloaded),
         ("aws/sts/guest", "GetFederationToken", "Throttling", Overloaded),
@@ -161,14 +154,11 @@ async def test_a_creation_is_revoked_and_not_repeated_after_a_server_error(aws: 
     ("path", "data"),
     [("aws/config/rotate-root", {}), ("aws/static-roles/app", {"username": "app", "rotation_period": "1h"})],
 )
-@pytest.mark.parametrize(
-    ("code", "vault_mode", "error"),
-    [("Throttling", True, None), ("Throttling", False, Overloaded), ("ServiceFailure", True, Unavailable)],
-)
+@pytest.mark.parametrize(("code", "error"), [("Throttling", None), ("ServiceFailure", Unavailable)])
 async def test_a_rotation_never_repeats_a_key_creation_with_an_unknown_outcome(
-    aws: AwsCloud, path: str, data: dict[str, str], code: str, vault_mode: bool, error: type[Exception] | None
+    aws: AwsCloud, path: str, data: dict[str, str], code: str, error: type[Exception] | None
 ) -> None:
-    rig = await retrying(aws, vault_mode=vault_mode)
+    rig = await retrying(aws)
     aws.errors.update(CreateAccessKey=[code], GetUser=["AccessDenied"])
     with pytest.raises(error) if error else contextlib.nullcontext():
         await rig.ask("update", path, data)

@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import json
-from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -67,13 +66,12 @@ async def test_renewal_obeys_lowered_ttls_and_a_deleted_role(start: Any, path: s
         await renew(rig, recent)
 
 
-@pytest.mark.mode_difference("lease renewal")
-async def test_a_role_that_is_no_longer_allowed_is_renewed_only_in_vault_mode(applies: bool) -> None:
+async def test_a_role_that_is_no_longer_allowed_is_not_renewed() -> None:
     rig = await database()
     lease_id = (await rig.respond("read", "database/creds/web")).lease_id
     await rig.ask("update", "database/config/db", {"allowed_roles": "other"})
-    with nullcontext() if applies else pytest.raises(FailedPrecondition, match="no longer allows its role"):
-        assert await renew(rig, lease_id) > 0
+    with pytest.raises(FailedPrecondition, match="no longer allows its role"):
+        await renew(rig, lease_id)
 
 
 async def test_a_static_role_that_is_no_longer_allowed_is_not_served_or_rotated_and_is_reported() -> None:

@@ -275,15 +275,15 @@ async def test_reissued_or_reimported_issuer_keeps_revocations() -> None:
     await check()
 
 
-@pytest.mark.mode_difference("PKI certificates")
-async def test_last_common_name_is_certified_only_in_vault_mode(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_last_common_name_is_certified_in_vaults_api(vault_api: bool) -> None:
     node = await pki()
     hosts = ("first.example.com", "last.example.com")
     subject = x509.Name(x509.NameAttribute(x509.NameOID.COMMON_NAME, host) for host in hosts)
     csr = x509.CertificateSigningRequestBuilder(subject).sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     request = {"csr": csr.public_bytes(Encoding.PEM).decode()}
     signed = parsed(await node.ask("update", "pki/sign/r", request))
-    assert signed.subject.rfc4514_string() == f"CN={hosts[applies]}"
+    assert signed.subject.rfc4514_string() == f"CN={hosts[vault_api]}"
 
 
 async def test_malformed_csr_is_rejected() -> None:

@@ -62,9 +62,8 @@ async def test_sign_verbatim_keeps_the_usages_of_the_csr_but_creates_no_ca() -> 
     assert list(extension_of(leaf, x509.ExtendedKeyUsage)) == [ExtendedKeyUsageOID.SERVER_AUTH]
 
 
-@pytest.mark.both_modes
 @pytest.mark.parametrize("name", ["client_auth", "ExtKeyUsageClientAuth"])
-async def test_only_extended_key_usage_applies_in_any_spelling(name: str, vault_mode: bool) -> None:
+async def test_only_extended_key_usage_applies_in_any_spelling(name: str) -> None:
     node = await pki()
     role = {**WEB, "server_flag": False, "client_flag": False, "ext_key_usage": name}
     written = await node.respond("update", "pki/roles/r", role)
@@ -75,27 +74,24 @@ async def test_only_extended_key_usage_applies_in_any_spelling(name: str, vault_
         assert list(extension_of(parsed(response.data), x509.ExtendedKeyUsage)) == [ExtendedKeyUsageOID.CLIENT_AUTH]
         assert not response.warnings
     for texts in (written.warnings, await diagnose(node)):
-        assert ["only names that Vault ignores" in text for text in texts] == [True] * vault_mode
+        assert ["only names that Vault ignores" in text for text in texts] == [True]
 
 
-@pytest.mark.both_modes
 @pytest.mark.parametrize(
     "other",
     [{"server_flag": True}, {"ext_key_usage": "code_signing,ServerAuth"}, {"ext_key_usage_oids": "1.3.6.1.5.5.7.3.1"}],
 )
-async def test_name_that_is_ignored_beside_another_usage_is_reported(other: dict[str, Any], vault_mode: bool) -> None:
+async def test_name_that_is_ignored_beside_another_usage_is_reported(other: dict[str, Any]) -> None:
     role = {**WEB, "server_flag": False, "client_flag": False, "ext_key_usage": "code_signing", **other}
     node = await pki()
     written = await node.respond("update", "pki/roles/r", role)
     response = await node.respond("update", "pki/issue/r", {"common_name": "a.example.com"})
     usages = extension_of(parsed(response.data), x509.ExtendedKeyUsage)
-    assert (ExtendedKeyUsageOID.CODE_SIGNING in usages) != vault_mode
+    assert ExtendedKeyUsageOID.CODE_SIGNING not in usages
     for texts in (written.warnings, response.warnings, await diagnose(node)):
-        assert ["(code_signing)" in text for text in texts] == [True] * vault_mode
+        assert ["(code_signing)" in text for text in texts] == [True]
 
 
-@pytest.mark.both_modes
-@pytest.mark.usefixtures("vault_mode")
 async def test_unknown_extended_key_usage_causes_a_warning_unless_the_csr_has_its_own() -> None:
     node = await pki()
     own = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])

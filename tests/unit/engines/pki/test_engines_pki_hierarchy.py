@@ -128,11 +128,11 @@ async def test_default_follows_only_a_single_new_issuer():
     assert (await issued(node)).issuer == ROOT.subject
 
 
-@pytest.mark.mode_difference("PKI key usages")
-async def test_prefixed_extended_key_usage_is_ignored_only_in_vault_mode(applies):
+@pytest.mark.vault_mode(False)
+async def test_prefixed_extended_key_usage_is_ignored():
     node = await pki({**WEB, "ext_key_usage": "ExtKeyUsageOCSPSigning"})
     usages = (await issued(node)).extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    assert (x509.ExtendedKeyUsageOID.OCSP_SIGNING in usages) != applies
+    assert x509.ExtendedKeyUsageOID.OCSP_SIGNING not in usages
 
 
 async def assert_only_permitted_names_are_issued(node):

@@ -98,13 +98,14 @@ async def test_request_outside_role_is_rejected(role: dict[str, Any], data: dict
 
 
 @pytest.mark.parametrize("algorithm", ["default", "rsa-sha2-256", "rsa-sha2-512"])
-async def test_rsa_ca_uses_role_signature_algorithm(algorithm: str, vault_mode: bool) -> None:
+@pytest.mark.each_api
+async def test_rsa_ca_uses_role_signature_algorithm(algorithm: str, vault_api: bool) -> None:
     node = await ssh(USERS | {"algorithm_signer": algorithm, "allowed_users": "ada", "default_user": "ada"}, "rsa")
     line = (await node.ask("update", "ssh/sign/r", {"public_key": PUBLIC}))["signed_key"]
     signed = load_ssh_public_identity(line.encode())
     assert isinstance(signed, SSHCertificate)
     signed.verify_cert_signature()
-    default = "rsa-sha2-256" if vault_mode else "rsa-sha2-512"
+    default = "rsa-sha2-256" if vault_api else "rsa-sha2-512"
     assert base64.b64decode(line.split()[1]).count(algorithm.replace("default", default).encode()) == 1
 
 

@@ -25,15 +25,14 @@ async def ask(node: CoreNode, method: str, path: str, data: dict[str, Any] | Non
     return await vault_json_response(node.core.handle, method, f"transit/{path}", body, token=node.token)
 
 
-@pytest.mark.both_modes
-def test_responses_match_vault(vault_mode: bool) -> None:
+def test_responses_match_vault() -> None:
     with asyncio.Runner() as runner:
         node = runner.run(CoreNode(engines=[TransitEngine()]).bootstrap())
         runner.run(node.ask("update", "sys/mounts/transit", {"type": "transit"}))
         ours = answers(lambda *request: runner.run(ask(node, *request)))
     theirs = json.loads(GOLDEN.read_text())["answers"]
     different = {our[0] for our, their in zip(ours, theirs, strict=True) if our != as_ours(their)}
-    assert different == DIFFERENT - ({"POST encrypt/s"} if vault_mode else set())
+    assert different == DIFFERENT
 
 
 @pytest.mark.vault_mode(False)
