@@ -93,28 +93,12 @@ class ClusterSearch:
         try:
             if is_local or self._peers is None:
                 return await self._local.search(device_uuid, query, timeout_s)
-            return await _search_peer(self._peers, node_id, device_uuid, query, timeout_s)
+            return await self._peers.search(node_id, device_uuid, query, timeout_s)
         except HoldfastError as error:
             if isinstance(error, Fatal) or (is_local and isinstance(error, Overloaded | Sealed)):
                 raise
             reason, message = _describe_failure(error, is_local=is_local)
             return Result(gaps=[Gap(node=node_id, start=query.start, end=query.end, reason=reason, message=message)])
-
-
-async def _search_peer(peers: Peers, node_id: str, device_uuid: str, query: Query, timeout_s: float) -> Result:
-    """Search a member. Release 0.3.0 rejects other spellings of a path, but still finds the typed one."""
-    try:
-        return await peers.search(node_id, device_uuid, query, timeout_s)
-    except Unimplemented:
-        literal = msgspec.structs.replace(query.filter, other_paths=(), child="", child_paths=())
-        if literal == query.filter:
-            raise
-    result = await peers.search(node_id, device_uuid, msgspec.structs.replace(query, filter=literal), timeout_s)
-    message = "the node runs an older release, which finds only the API path within its namespace: upgrade it"
-    result.gaps.append(
-        Gap(node=node_id, start=query.start, end=query.end, reason=GapReason.OLDER_RELEASE, message=message)
-    )
-    return result
 
 
 def _describe_failure(error: HoldfastError, *, is_local: bool) -> tuple[GapReason, str]:

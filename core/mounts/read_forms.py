@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 HEAD = "http-head"
 TRAILING_SLASH = "http-trailing-slash"
 FOLDER_WRITE = "http-write-with-trailing-slash"
-"""A leader of 0.5.0 or earlier does not know this form, so it also rejects the write with status 400."""
 FORMS = (HEAD, TRAILING_SLASH, FOLDER_WRITE)
 
 DELETES_FOLDER = {"kind": "folder"}

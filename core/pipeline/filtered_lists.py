@@ -12,7 +12,7 @@ import msgspec
 
 from holdfast.core.mounts.router import Route
 from holdfast.core.plugin import HandlerContext, OperationSpec, Response, StorageView
-from holdfast.core.plugin.fields import Integer
+from holdfast.core.plugin.fields import INTEGER_MAX, Integer
 from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.core.plugin.names import PAGING, Limit, Page, select_page
 from holdfast.core.policy.list_filter import LIST_FILTER_KEY
@@ -85,8 +85,8 @@ async def _read_pages(spec: OperationSpec, ctx: HandlerContext, view: StorageVie
         if after == ctx.data["after"]:
             raise _cannot_filter("its engine ignores `after`")
         limit = ctx.data["limit"]
-        if isinstance(field := spec.fields["limit"], Limit):
-            limit = min(2 * limit, field.ceiling)
+        if isinstance(spec.fields["limit"], Limit):
+            limit = min(2 * limit, INTEGER_MAX)
         ctx = msgspec.structs.replace(ctx, data={**ctx.data, "after": after, "limit": limit})
         try:
             data = _checked_data(await spec.handler(ctx, view))

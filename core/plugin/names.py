@@ -31,17 +31,14 @@ _SORT_RUN = 5000
 
 @dataclass(frozen=True, kw_only=True)
 class Limit(Integer):
-    """The `limit` of a list. 0 or less means the same as leaving it out.
-
-    ceiling: a larger limit is lowered to this."""
+    """The `limit` of a list. 0 or less means the same as leaving it out."""
 
     minimum: int = -INTEGER_MAX
-    ceiling: int = INTEGER_MAX
 
     def read(self, value: Any, name: str) -> Any:
         """Return a positive int, or the default."""
         limit = super().read(value, name)
-        return min(limit, self.ceiling) if limit > 0 else self.default
+        return limit if limit > 0 else self.default
 
     def schema(self) -> dict[str, Any]:
         return {"type": "integer"}

@@ -12,7 +12,7 @@ from holdfast.core.pipeline.call import Call, CallKind
 from holdfast.core.pipeline.dispatch import Dispatcher
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.request import Consistency, Request, Response
-from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Unavailable, Unimplemented
+from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Unavailable
 
 _PREFLIGHT = "sys/internal/ui/mounts/"
 """Command-line clients read this before every secret."""
@@ -59,7 +59,7 @@ class ReadForwarder:
         self._in_flight += 1
         try:
             response = await self.dispatcher.link.forward_read(call.request, call.deadline.remaining_s() / 2)
-        except Unavailable, OutcomeUnknown, Overloaded, Unimplemented:  # Unimplemented: an earlier release leads
+        except Unavailable, OutcomeUnknown, Overloaded:
             return None
         finally:
             self._in_flight -= 1

@@ -11,7 +11,7 @@ from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_REQUEST, aws_error
 from holdfast.gateways.aws.forms import ById, Form, KeyId
 from holdfast.gateways.aws.responses import without_none
-from holdfast.proto.errors import InvalidArgument, PermissionDenied
+from holdfast.proto.errors import PermissionDenied
 
 STATUS_PATH = "sys/replication/status"
 RECIPIENTS_PATH = "sys/replication/recipients"
@@ -96,13 +96,8 @@ def key_ids_of(replicas: tuple[Replica, ...]) -> dict[str, str] | None:
 async def _changed(
     account: Account, path: str, regions: list[str], key_ids: dict[str, str] | None = None
 ) -> dict[str, Any]:
-    fields = {"replicas": regions, "exists": True, "details": True}
-    try:
-        changed = await account.send(Operation.UPDATE, f"metadata/{path}", fields | {"replica_key_ids": key_ids})
-    except InvalidArgument as error:
-        if not key_ids or error.field != "data":  # a leader of 0.4.0 or earlier rejects it as an undeclared parameter
-            raise
-        changed = await account.send(Operation.UPDATE, f"metadata/{path}", fields)
+    fields = {"replicas": regions, "replica_key_ids": key_ids, "exists": True, "details": True}
+    changed = await account.send(Operation.UPDATE, f"metadata/{path}", fields)
     response = account.identity_fields(path, changed)
     return {"ARN": response["ARN"], "ReplicationStatus": await statuses(account, changed)}
 

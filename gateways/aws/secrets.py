@@ -7,7 +7,6 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.engines.kv.details import VERSION
-from holdfast.engines.kv.fields import DISPLAYED_SETTINGS
 from holdfast.engines.kv.stages import CURRENT
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import (
@@ -205,19 +204,12 @@ async def _configure(
     account: Account, path: str, value: Value, settings: dict[str, Any], tags: dict[str, str] | None, *, exists: bool
 ) -> dict[str, Any]:
     """Write a secret's settings and tags and, if the request has a value, a version."""
-    try:
-        if value.has_value:
-            response = await _write(account, path, value, settings=settings, tags=tags, options={"exists": exists})
-            del response["VersionStages"]
-            return response
-        fields = {**settings, "tags": tags or None, "exists": exists, "details": True}
-        return account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
-    except InvalidArgument as error:
-        # During a rolling upgrade, an older leader rejects these as undeclared parameters. Omit the newest first.
-        displayed = [name for name in DISPLAYED_SETTINGS if settings.get(name)]
-        if not displayed or error.field not in ("data", "settings"):
-            raise
-    return await _configure(account, path, value, settings | {displayed[-1]: None}, tags, exists=exists)
+    if value.has_value:
+        response = await _write(account, path, value, settings=settings, tags=tags, options={"exists": exists})
+        del response["VersionStages"]
+        return response
+    fields = {**settings, "tags": tags or None, "exists": exists, "details": True}
+    return account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:

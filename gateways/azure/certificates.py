@@ -256,7 +256,7 @@ def _bundle(vault: Vault, found: dict[str, Any]) -> AzureResponse:
     body = {
         **_item(vault, found, version=True),
         "policy": policies.from_engine(found["policy"], vault.url("certificates", name, "policy")),
-        "contentType": content_type_of(found),
+        "contentType": found["content_type"],
     }
     if found["certificate"]:
         body["kid"] = vault.url("keys", name, found["id"])
@@ -265,11 +265,6 @@ def _bundle(vault: Vault, found: dict[str, Any]) -> AzureResponse:
     else:
         body["pending"] = {"id": vault.url("certificates", name, "pending")}
     return AzureResponse(200, body)
-
-
-def content_type_of(found: dict[str, Any]) -> str:
-    """Return the format of a version's secret. An older leader reports only that of the policy."""
-    return str(found.get("content_type") or found["policy"]["content_type"])
 
 
 def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, Any]:

@@ -7,7 +7,7 @@ Through those paths they can be read and used, but not changed.
 from typing import Any
 
 from holdfast.core.request import Operation
-from holdfast.gateways.azure.certificates import attributes_of, content_type_of
+from holdfast.gateways.azure.certificates import attributes_of
 from holdfast.gateways.azure.vault import PART, AzureResponse, Vault, is_last
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 
@@ -103,5 +103,5 @@ def in_certificates(vault: Vault) -> bool:
 
 def _item(vault: Vault, kind: str, found: dict[str, Any], *version: str) -> dict[str, Any]:
     url = vault.url(kind, found["name"], *version)
-    shown = {"kid": url} if kind == "keys" else {"id": url, "contentType": content_type_of(found)}
+    shown = {"kid": url} if kind == "keys" else {"id": url, "contentType": found["content_type"]}
     return shown | {"attributes": attributes_of(found), "tags": found["tags"], "managed": True}

@@ -53,8 +53,8 @@ async def _write(vault: Vault, path: str, periods: dict[str, str]) -> None:
     if NOTIFY in periods:
         config["rotation_policy"] = periods
     elif periods != _in_days(config):
-        # An older leader, or a policy's allowed_parameters, may accept only the settings themselves.
-        with contextlib.suppress(InvalidArgument, PermissionDenied):
+        # A policy's allowed_parameters may accept only the settings themselves.
+        with contextlib.suppress(PermissionDenied):
             await vault.send(Operation.UPDATE, path, {**config, "rotation_policy": periods})
             return
     await vault.send(Operation.UPDATE, path, config)

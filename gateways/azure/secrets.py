@@ -131,7 +131,7 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
 async def _recover(vault: Vault, name: str) -> AzureResponse:
     """Recover a deleted secret. Undeleting a version is another right, so this fails if the current one is deleted."""
     current = _current(await vault.send(Operation.UPDATE, f"{vault.places.secrets}/recover/{name}"))
-    if not current.get("has_value", True):  # a leader of 0.6.0 does not send it
+    if not current["has_value"]:
         raise NotFound(
             "the secret exists, but its current version was deleted or destroyed through the KV API: set a new value,"
             f" or restore a deleted version with `holdfast kv undelete -versions={current['version']}`"
@@ -171,9 +171,8 @@ async def _versions(vault: Vault, name: str) -> AzureResponse:
         raise InvalidArgument(
             "$skiptoken is invalid: send the one from the previous page, unchanged", field="$skiptoken"
         )
-    page = [version for version in metadata["versions"] if version["version"] > int(after[:9]) and _has_value(version)][
-        :limit
-    ]
+    versions = metadata["versions"]
+    page = [version for version in versions if version["version"] > int(after[:9]) and version["has_value"]][:limit]
     return vault.page(
         (_bundle(vault, name, version) for version in page),
         "" if is_last(len(page), limit) else str(page[-1]["version"]),
@@ -197,7 +196,7 @@ async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
         items = [
             show(vault, secret["name"], secret)
             for secret in response.get("secrets", ())
-            if secret["current"] and (deleted or _has_value(secret["current"]))
+            if secret["current"] and (deleted or secret["current"]["has_value"])
         ]
         last = response.get("next", "")
     return vault.page(items, last) if deleted else await page_with_certificates(vault, "secrets", items, last)
@@ -247,11 +246,6 @@ def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
         "tags": version["tags"],
     }
     return bundle | ({"contentType": version["content_type"]} if version["content_type"] else {})
-
-
-def _has_value(version: dict[str, Any]) -> bool:
-    """Return whether a version is neither deleted nor destroyed. A node of 0.5.0 does not send `has_value`."""
-    return bool(version.get("has_value", not version["destroyed"] and not version["deletion_time"]))
 
 
 def _not_found() -> NotFound:

@@ -8,14 +8,12 @@ from contextlib import AbstractAsyncContextManager, aclosing
 
 import msgspec
 
-from holdfast.cluster.snapshot.copies import check_drill_supported
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.save import SnapshotMaker, SnapshotPart
 from holdfast.core.pipeline.node_operations import ApprovalRequired
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.request import Request, Response
 from holdfast.proto.snapshot_file import STREAMED_FORMAT
-from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 SNAPSHOT_PATH = "sys/storage/raft/snapshot"
 FORCE_PATH = "sys/storage/raft/snapshot-force"
@@ -33,7 +31,6 @@ class SnapshotStreams:
 
     handle: sends a request to core (`Core.handle`).
     allowed: authorizes and audits an operation that the gateway performs itself (`Core.allowed`).
-    feature_level: returns the cluster's feature level.
     """
 
     def __init__(
@@ -44,9 +41,7 @@ class SnapshotStreams:
         allowed: Callable[..., AbstractAsyncContextManager[Caller]],
         maker: SnapshotMaker,
         distribution: Distribution,
-        feature_level: Callable[[], FeatureLevel] = lambda: NEWEST_LEVEL,
     ) -> None:
-        self._feature_level = feature_level
         self._node_id = node_id
         self._handle = handle
         self._allowed = allowed
@@ -78,15 +73,13 @@ class SnapshotStreams:
         restore_request = msgspec.structs.replace(request, operation=Operation.UPDATE, path=path, timeout_s=RESTORE_S)
         async with self._allowed(restore_request, asks=False):
             pass  # the leader authorizes the restore, with MFA; this check protects the local disk
-        if drill:  # an older leader would ignore the parameter
-            check_drill_supported(self._feature_level())
         sha256 = await self._receive_file(parts)
         data: dict[str, object] = {
             "sha256": sha256.hex(),
             "holder": self._node_id,
             **({"drill": True} if drill else {}),
         }
-        if skip_safety_copy:  # omitted otherwise, because the leader may run an older release
+        if skip_safety_copy:
             data["skip_safety_copy"] = True
         response = await self._handle(msgspec.structs.replace(restore_request, data=data))
         if response.wrap_info is not None:

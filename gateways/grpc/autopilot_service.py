@@ -74,5 +74,5 @@ def _server(server: Mapping[str, Any]) -> dict[str, Any]:
         "last_contact": _json(server["last_contact"]),
         "last_index": server["last_index"],
         "last_term": server["last_term"],
-        "clock_skew_ms": server.get("clock_skew_ms"),  # an older leader omits it
+        "clock_skew_ms": server["clock_skew_ms"],
     }

@@ -31,7 +31,7 @@ class KeysService:
             "pgp_keys": list(message.pgp_keys),
             "age_recipients": list(message.age_recipients),
         }
-        if message.rotate_root_key:  # omitted otherwise, because the leader may still run 0.2.0
+        if message.rotate_root_key:
             data["rotate_root_key"] = True
         if message.backup:
             data["backup"] = True

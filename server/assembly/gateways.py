@@ -107,7 +107,6 @@ def _build_app(
         allowed=core.allowed,
         maker=leader.snapshots.maker,
         distribution=leader.snapshots.distribution,
-        feature_level=lambda: consensus.raft.state.feature_level,
     )
     methods = build_grpc_methods(
         requests.handle,

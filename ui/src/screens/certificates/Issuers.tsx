@@ -17,8 +17,8 @@ interface Issuer {
   certificate: string;
   ca_chain: string[];
   revocation_time?: number;
-  /** The issuer itself comes first. A node of 0.6.0 omits this. */
-  ca_chain_details?: (Summary & { subject: string })[];
+  /** The issuer itself comes first. */
+  ca_chain_details: (Summary & { subject: string })[];
 }
 
 export function Issuers({ mount }: { mount: string }) {
@@ -52,7 +52,7 @@ function IssuerCard({ mount, id, entry }: { mount: string; id: string; entry: Li
   const path = `${mount}/issuer/${id}`;
   const stored = useQuery((signal) => api.read<Issuer>(`${path}/json`, { query: { details: true }, signal }), [path]);
   const issuer = stored.data;
-  const own = issuer?.ca_chain_details?.[0];
+  const own = issuer?.ca_chain_details[0];
   const name = entry.issuer_name || own?.common_name || id;
   const actions = issuer && (
     <>
@@ -98,18 +98,16 @@ function IssuerCard({ mount, id, entry }: { mount: string; id: string; entry: Li
                 ["Serial number", <code key="serial">{entry.serial_number}</code>],
               ]}
             />
-            {chain && (
-              <Table
-                label={`Chain of ${name}`}
-                rows={chain}
-                rowKey={(row) => chain.indexOf(row)}
-                columns={[
-                  { header: "Chain", cell: ({ subject }) => <span class="wrap">{subject}</span> },
-                  { header: "Issued by", secondary: true, cell: (row) => <span class="muted">{row.issuer}</span> },
-                  { header: "Expires", cell: ({ not_after }) => <Time value={not_after} /> },
-                ]}
-              />
-            )}
+            <Table
+              label={`Chain of ${name}`}
+              rows={chain}
+              rowKey={(row) => chain.indexOf(row)}
+              columns={[
+                { header: "Chain", cell: ({ subject }) => <span class="wrap">{subject}</span> },
+                { header: "Issued by", secondary: true, cell: (row) => <span class="muted">{row.issuer}</span> },
+                { header: "Expires", cell: ({ not_after }) => <Time value={not_after} /> },
+              ]}
+            />
           </>
         )}
       </Async>

@@ -11,8 +11,7 @@ import { DESTINATIONS } from "./subscriptions";
 interface Allowed {
   allowed_hosts: string[];
   allowed_networks: string[];
-  /** A leader of 0.8.0 omits it. */
-  proxied_hosts?: string[];
+  proxied_hosts: string[];
 }
 
 export function Destinations() {
@@ -36,13 +35,13 @@ function RootDestinations() {
 function Lists({ stored, onSaved }: { stored: Allowed; onSaved: () => void }) {
   const [hosts, setHosts] = useState(stored.allowed_hosts.join("\n"));
   const [networks, setNetworks] = useState(stored.allowed_networks.join("\n"));
-  const [proxied, setProxied] = useState(stored.proxied_hosts?.join("\n") ?? "");
+  const [proxied, setProxied] = useState(stored.proxied_hosts.join("\n"));
   const mayWrite = useAllows(DESTINATIONS)([["update"], ["sudo"]]);
   const ifChanged = (text: string, before: string[]) => (text === before.join("\n") ? undefined : readList(text));
   const changes = {
     allowed_hosts: ifChanged(hosts, stored.allowed_hosts),
     allowed_networks: ifChanged(networks, stored.allowed_networks),
-    proxied_hosts: ifChanged(proxied, stored.proxied_hosts ?? []),
+    proxied_hosts: ifChanged(proxied, stored.proxied_hosts),
   };
   const unsaved = Object.values(changes).some(Boolean);
   useUnsavedWarning(unsaved);

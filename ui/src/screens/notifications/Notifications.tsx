@@ -118,7 +118,7 @@ function SubscriptionList() {
                 header: "State",
                 cell: ({ state, warnings }) => (
                   <>
-                    <StateBadge state={state} /> {Boolean(warnings?.length) && <Badge tone="warning">warnings</Badge>}
+                    <StateBadge state={state} /> {warnings.length > 0 && <Badge tone="warning">warnings</Badge>}
                   </>
                 ),
               },

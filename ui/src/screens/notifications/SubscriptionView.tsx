@@ -115,7 +115,7 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
                 {test.error}
               </Alert>
             )}
-            {stored.warnings?.map((warning) => (
+            {stored.warnings.map((warning) => (
               <Alert key={warning} tone="warning">
                 {warning}
               </Alert>

@@ -25,8 +25,8 @@ export interface Subscription {
   last_delivery_time: string;
   failing_since: string;
   last_error: string;
-  /** Why the owner would get nothing that a filter selects. A leader of 0.8.0 omits it. */
-  warnings?: string[];
+  /** Why the owner would get nothing that a filter selects. */
+  warnings: string[];
 }
 
 /** Return a subscription's API path. Throws for a name that would address another endpoint. */

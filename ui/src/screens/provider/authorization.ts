@@ -61,7 +61,7 @@ export async function begin(): Promise<Step> {
   try {
     options = await readLoginOptions(parameters.client_id, redirectUri);
   } catch (error) {
-    // An older node or a proxy may lack this route. A login still works, because `authorize` checks the same.
+    // A proxy may lack this route. A login still works, because `authorize` checks the same.
     if (![403, 404, 405].some((status) => hasStatus(error, status))) throw error;
   }
   if (prompts.has("none") && prompts.size > 1) {
