@@ -37,7 +37,6 @@ from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import (
     Base64,
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -374,8 +373,6 @@ async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | No
     params = (TokenParams() if current is None else current.params).changed(ctx.data)
     if config is not None:
         view.put("config", msgspec.msgpack.encode(msgspec.structs.replace(config, params=params)))
-    elif params != TokenParams():  # an older release would drop them when it writes the Config
-        (await view.feature_level()).require(FeatureLevel.V0_3, "setting token parameters before config is written")
     return Groups(directory=directory, params=params)
 
 

@@ -26,7 +26,6 @@ from holdfast.common.insecure import Risk, url_risks
 from holdfast.core.outbound.threads import Slot, run_on_loop
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -37,7 +36,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.declared import Stored, parameters, response, updated
+from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
@@ -115,12 +114,9 @@ class Config(Redacted, frozen=True, kw_only=True):
             value_format=Format.MULTILINE,
             if_empty=IfEmpty.EVERYTHING,
         ),
-        Stored(level=FeatureLevel.V0_3),
     ] = ()
     use_annotations_as_alias_metadata: Annotated[
-        bool,
-        Boolean(f"Copy the service account's {_ANNOTATION}* annotations to the alias metadata."),
-        Stored(level=FeatureLevel.V0_4),
+        bool, Boolean(f"Copy the service account's {_ANNOTATION}* annotations to the alias metadata.")
     ] = False
 
 
@@ -140,9 +136,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         ),
     ] = ()
     bound_service_account_namespace_selector: Annotated[
-        str,
-        Selector("Label selector for further namespaces whose service accounts can log in."),
-        Stored(level=FeatureLevel.V0_3),
+        str, Selector("Label selector for further namespaces whose service accounts can log in.")
     ] = ""
     audience: Annotated[str, Text("Audience that the service account token must have.")] = ""
     alias_name_source: Annotated[

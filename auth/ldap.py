@@ -50,7 +50,6 @@ from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.random_text import random_text
 from holdfast.core.plugin import (
-    FeatureLevel,
     HandlerContext,
     Login,
     Operation,
@@ -253,7 +252,6 @@ class LdapMethod:
         config = await _SETTINGS.load(view)
         if not config.directory.has_account:
             raise FailedPrecondition("there is no password to rotate: write binddn and bindpass to config")
-        (await view.feature_level()).require(FeatureLevel.V0_4, "rotating bindpass")
         if config.directory.next_bindpass and await intents.is_restored(view, "config"):
 
             async def store(view: StorageView, working: str) -> None:

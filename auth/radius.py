@@ -34,7 +34,6 @@ from holdfast.core.outbound.destinations import Outcome, join_address
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -76,8 +75,8 @@ _SERVER = ":server"
 """The key of the only server to which that password may be sent."""
 
 _UNCHECKED_RENEWALS = (
-    "tokens still renew after the RADIUS server disables their account: set reauthenticate_on_renewal=true, which needs"
-    " feature level 6, or limit token_max_ttl if logins use one-time passwords or a second factor"
+    "tokens still renew after the RADIUS server disables their account: set reauthenticate_on_renewal=true, or limit"
+    " token_max_ttl if logins use one-time passwords or a second factor"
 )
 
 _REJECTED = "invalid username or password, or login is not allowed from this address"
@@ -124,7 +123,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     reauthenticate_on_renewal: Annotated[
         bool,
         Boolean("Store each login's password, and renew its token only if the server still accepts it, as Vault does."),
-        Stored(level=FeatureLevel.V0_7, omit_empty=True),
+        Stored(omit_empty=True),
     ] = False
     written: Written = ()
     params: TokenParams = TokenParams()

@@ -22,7 +22,6 @@ from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.core.plugin import (
-    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -274,7 +273,6 @@ async def _with_credentials(ctx: HandlerContext, view: StorageView, user: _User)
         raise InvalidArgument(
             '"password" and "password_hash" cannot be supplied together: send only one', field="password_hash"
         )
-    (await view.feature_level()).require(FeatureLevel.V0_3, "password_hash")
     await _USERS.delete_dependents(ctx, view, user)
     user = msgspec.structs.replace(user, password=passwords.UNKNOWN, bcrypt_hash=ctx.data["password_hash"])
     view.put(_bcrypt_index_path(_name(ctx), user), b"")

@@ -20,7 +20,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Redacted, StorageView
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Redacted, StorageView
 from holdfast.core.plugin.bad_records import UndecodableRecord
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import Networks
@@ -58,7 +58,6 @@ class Role(Redacted, frozen=True, kw_only=True):
     local_secret_ids: Annotated[
         bool,
         Boolean("Keep each secret ID in the cluster that generated it and its DR secondaries. Only for a new role."),
-        Stored(level=FeatureLevel.V0_4),
     ] = False
     written: Written = ()
     params: TokenParams = TokenParams()
@@ -82,7 +81,7 @@ class SecretId(Redacted, frozen=True, kw_only=True):
     vault_hmac: str = ""
     """The hash under which Vault would store it, for a rollback. Empty if release 0.4.0 or earlier wrote it."""
     creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """Who generated it (`core/plugin/internal/creations.py`). Stored from feature level 8."""
+    """Who generated it (`core/plugin/internal/creations.py`). Old records lack it."""
 
     @property
     def expires(self) -> datetime | None:

@@ -24,7 +24,6 @@ from holdfast.common.insecure import Risk, url_risks
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     IfEmpty,
     Integer,
@@ -34,7 +33,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect, parameters, response, updated
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
@@ -95,7 +94,6 @@ class Client(Redacted, frozen=True, kw_only=True):
     use_sts_region_from_client: Annotated[
         bool,
         Boolean("Send each signed request to STS in the region that it is signed for, instead of to sts_endpoint."),
-        Stored(level=FeatureLevel.V0_4),
     ] = False
     max_retries: Annotated[int, Integer(no_effect("the client retries a failed login"), minimum=-1)] = -1
     disable_automated_rotation: DisableRotation = False
@@ -316,14 +314,11 @@ class _Accounts(Records[Account]):
     async def build_record(
         self,
         ctx: HandlerContext,
-        view: StorageView,
+        view: StorageView,  # noqa: ARG002
         before: Account | None,
     ) -> RecordWithWarnings[Account]:
         account = updated(before or Account, ctx.data)
-        warnings = insecure.accept(account.risks(self.named(ctx)))
-        if warnings:  # earlier releases would look a name up in the wrong account
-            (await view.feature_level()).require(FeatureLevel.V0_4, "an sts_role of another account")
-        return account, warnings
+        return account, insecure.accept(account.risks(self.named(ctx)))
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Account) -> dict[str, Any]:  # noqa: ARG002
         return response(record)

@@ -91,7 +91,7 @@ class Config(Redacted, frozen=True, kw_only=True):
     ] = ""
     client_secret_key_id: str = ""
     client_secret_expires: datetime | None = None
-    """The expiry of that secret. It is only reported, so older releases may drop it."""
+    """The expiry of that secret. It is only reported."""
     token_url: Annotated[str, Text("OAuth token endpoint for the application, instead of the cloud's.")] = ""
     resource_manager_url: Annotated[str, Text("URL of Azure Resource Manager, instead of the cloud's.")] = ""
     graph_url: Annotated[str, Text("URL of Microsoft Graph, for rotate-root, instead of the cloud's.")] = ""

@@ -27,7 +27,6 @@ from holdfast.common.insecure import Risk
 from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -113,7 +112,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         Boolean(
             "Accept flexible scale sets, a domain name in tenant_id and bound_group_ids=*, and use Vault's metadata."
         ),
-        Stored(level=FeatureLevel.V0_7, omit_empty=True),
+        Stored(omit_empty=True),
     ] = False
     written: Written = ()
 

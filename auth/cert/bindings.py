@@ -17,8 +17,8 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Integer, Text, Texts
-from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
+from holdfast.core.plugin import Boolean, Duration, IfEmpty, Integer, Text, Texts
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, no_effect
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
 from holdfast.core.plugin.helpers.crypto.x509_reader import NORMALIZED_BYTES_MAX
@@ -108,9 +108,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         False
     )
     ocsp_this_update_max_age: Annotated[
-        int,
-        Duration("Maximum age of an OCSP response (thisUpdate); 0 for no limit before its nextUpdate."),
-        Stored(level=FeatureLevel.V0_3),
+        int, Duration("Maximum age of an OCSP response (thisUpdate); 0 for no limit before its nextUpdate.")
     ] = 0
     ocsp_max_retries: Annotated[int, Integer(no_effect("the client retries a failed login"))] = 4
     written: Written = ()
@@ -171,16 +169,6 @@ def _load_chain(chain: Sequence[str]) -> list[x509.Certificate]:
     if sum(map(len, chain)) > NORMALIZED_BYTES_MAX:  # anyone can send a chain, so the limit applies to all of it
         return [x509.load_pem_x509_certificate(pem.encode()) for pem in chain]
     return [load_pem_certificates(pem)[0] for pem in chain]
-
-
-def needs_normalization(pem: str) -> bool:
-    """Return whether a text has a certificate that the library cannot load, and so neither can releases up to 0.6.0."""
-    try:
-        for block in _BLOCK.findall(pem):
-            x509.load_pem_x509_certificate(block.encode())
-    except UNREADABLE:
-        return True
-    return False
 
 
 def read(pem: str, field: str) -> list[x509.Certificate]:

@@ -42,7 +42,6 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -54,7 +53,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
-from holdfast.core.plugin.helpers.crypto.x509_loading import is_normalized, load_pem_certificates
+from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -63,7 +62,7 @@ from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
 
 LISTS_MAX = 100
-"""The limit of CRLs per mount. Below feature level 3, concurrent writes can exceed it, so logins check all of them."""
+"""The limit of CRLs per mount. Old data can exceed it, so logins check all of them."""
 
 FETCH_S = 3600
 """The refresh interval of a CRL, in seconds. An expired CRL is refreshed sooner."""
@@ -206,7 +205,6 @@ async def fetch_next(
     async def refresh(name: str, listed: CrlMetadata) -> bool:
         with in_lane(listed.url):
             crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
-        await _require_level(view, crl)
         metadata = build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open)
         if not listed.serials_only:  # an imported CRL has no issuer or date to compare
             existing = await _load_crl(view, name)
@@ -224,13 +222,12 @@ async def fetch_next(
                     "the fetched CRL identifies its CA differently than the stored CRL, and no role has that CA to"
                     " verify it, so it only adds revocations: to replace the stored CRL, write crls/<name> again"
                 )
-            # Nodes up to 0.6.0 match by these alone, and would stop applying the CRL if they changed.
+            # The CRL keeps the identity under which it was stored.
             metadata = msgspec.structs.replace(metadata, issuer=listed.issuer, key_id=listed.key_id)
             is_authentic = is_verified or listed.url.lower().startswith("https:")
             previous = await unverified_crls.find(view, name, existing)
             is_replay = previous is not None and is_superseded(crl, previous, context.now)
-            # Those nodes also read only the stored CRL.
-            if not is_authentic and await view.feature_level() >= FeatureLevel.V0_7:
+            if not is_authentic:
                 if is_replay or crl.last_update_utc < existing.last_update_utc:  # `find` would ignore the latter
                     raise _older_than_stored()
                 await unverified_crls.save(view, name, crl, previous)
@@ -272,11 +269,6 @@ def _inspect(context: AttentionContext, name: str, crl: CrlMetadata) -> list[Ite
 CHECK = check_records("crls/", CrlMetadata, _inspect)
 
 
-async def _require_level(view: StorageView, crl: x509.CertificateRevocationList) -> None:
-    if is_normalized(crl):
-        (await view.feature_level()).require(FeatureLevel.V0_7, "a CRL that is not strict DER")
-
-
 def _put(view: StorageView, name: str, found: x509.CertificateRevocationList, listed: CrlMetadata) -> None:
     view.put(f"crls/{name}", msgspec.msgpack.encode(listed))
     view.put(f"revoked/{name}", found.public_bytes(Encoding.DER))
@@ -298,7 +290,6 @@ class _Lists(Records[CrlMetadata]):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
         with in_lane(url):
             parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_http_url(url, "url")))
-        await _require_level(view, parsed_crl)
         listed = build_crl_metadata(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), parsed_crl, listed)
         unverified_crls.delete(view, self.named(ctx))

@@ -21,7 +21,6 @@ from holdfast.auth.cert.bindings import ClientCertificate, Role
 from holdfast.auth.cert.ocsp_check import OcspCheck
 from holdfast.auth.cert.revocation import Revoked
 from holdfast.auth.common.http_client import check_http_url, is_http_url
-from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
@@ -29,7 +28,6 @@ from holdfast.common import insecure
 from holdfast.common.migration.notes import UNUSABLE_CA
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     Integer,
@@ -221,7 +219,7 @@ def _is_same_holder(role: Role, presented: ClientCertificate, recorded: Mapping[
     """Return whether a certificate may renew the token of a login that recorded this metadata."""
     same = ["common_name", "authority_key_id"]
     if insecure.is_forbidden():
-        same.append(_KEY if _KEY in recorded else "serial_number")  # 0.3.0 and Vault did not record the key
+        same.append(_KEY if _KEY in recorded else "serial_number")  # an imported or old token lacks the key
     current = {**bindings.metadata(role, "", presented), _KEY: _key_digest(presented)}
     return all(current[name] == recorded.get(name) for name in same)
 
@@ -341,16 +339,6 @@ class _CertRoles(Roles[Role]):
         super().__init__(Role, {}, _check_role, path="certs", aliases={"token_ttl": "lease"})
         lease = dataclasses.replace(self.fields["lease"], null_value=0)  # in Vault, an integer and not a duration
         self.fields = {**self.fields, "lease": lease}
-
-    async def build_record(
-        self, ctx: HandlerContext, view: StorageView, before: Role | None
-    ) -> RecordWithWarnings[Role]:
-        role, warnings = await super().build_record(ctx, view, before)
-        if role.ocsp_enabled and not role.ocsp_servers_override:  # with ocsp_fail_open, older releases would not check
-            (await view.feature_level()).require(FeatureLevel.V0_4, "ocsp_enabled without ocsp_servers_override")
-        if bindings.needs_normalization(role.certificate):
-            (await view.feature_level()).require(FeatureLevel.V0_7, "a certificate that is not strict DER")
-        return role, warnings
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
         data = await super().to_response(ctx, view, record)

@@ -2,7 +2,7 @@
 
 Only a client's chain can tell whether one is genuine, so the latest is kept beside the stored CRL. The serial numbers
 that it dropped are kept too, and apply wherever it is not proven genuine. A forgery therefore undoes no revocation.
-Earlier releases neither read nor delete these records, so a newer stored CRL supersedes them.
+A newer stored CRL supersedes these records.
 """
 
 from datetime import datetime

@@ -14,8 +14,8 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common import insecure
 from holdfast.common.unpadded_base64 import decode_unpadded
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Object, Text, Texts
-from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
+from holdfast.core.plugin import Boolean, Duration, IfEmpty, Object, Text, Texts
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, no_effect
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.presentation import Format
 
@@ -45,8 +45,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     """A JWT role. Bound claims are JSON scalars or lists of them.
 
     is_untyped: role_type has never been set explicitly, so the role accepts JWT logins and, if it has
-        allowed_redirect_uris, OIDC logins. Releases before 0.3.0 ignore this field and accept only JWT logins for the
-        role.
+        allowed_redirect_uris, OIDC logins.
     """
 
     role_type: Annotated[
@@ -121,9 +120,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         ),
     ] = 0
     max_age: Annotated[
-        int,
-        Duration("For OIDC logins: the maximum time since the user last authenticated at the provider."),
-        Stored(level=FeatureLevel.V0_3),
+        int, Duration("For OIDC logins: the maximum time since the user last authenticated at the provider.")
     ] = 0
     user_claim_json_pointer: Annotated[
         bool, Boolean(no_effect("a user_claim that begins with / is always a JSON pointer"))

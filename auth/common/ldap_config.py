@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from holdfast.auth.common.ldap_search import Directory
-from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings
 from holdfast.core.plugin.helpers.ldap import updated_endpoint
@@ -14,14 +14,6 @@ from holdfast.core.plugin.internal.inventory import from_response
 from holdfast.proto.errors import InvalidArgument
 
 DIRECTORY = parameters(Directory)
-
-_SINCE_0_3 = (
-    "use_token_groups",
-    "anonymous_group_search",
-    "use_pre111_group_cn_behavior",
-    "enable_samaccountname_login",
-    "username_as_alias",
-)
 
 
 def directory_response(directory: Directory) -> dict[str, Any]:
@@ -37,9 +29,7 @@ async def directory_from_request(
 
     adds_server: the request names a further server that would be sent the stored password.
     """
-    directory = await updated_endpoint(ctx, view, existing or Directory, _SINCE_0_3)
-    if directory.username_as_alias and directory.has_custom_filter:
-        (await view.feature_level()).require(FeatureLevel.V0_4, "username_as_alias with a userfilter")
+    directory = await updated_endpoint(ctx, view, existing or Directory, ())
     if existing is None:
         return directory
     is_moved = adds_server or existing.url.lower() != directory.url.lower()

@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.auth.common.policy_mappings import Entries, Entry
 from holdfast.auth.common.records import RecordWithWarnings
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, PathSpec, Response, StorageView
+from holdfast.core.plugin import Field, HandlerContext, PathSpec, Response, StorageView
 from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import InvalidArgument
@@ -59,8 +59,6 @@ class LdapEntries(Entries):
         self, ctx: HandlerContext, view: StorageView, before: Entry | None
     ) -> RecordWithWarnings[Entry]:
         """Build a mapping. A user's groups keep their letter case if names are case-sensitive."""
-        if "/" in self.named(ctx):  # earlier releases would ignore the mapping, which may deny access
-            (await view.feature_level()).require(FeatureLevel.V0_4, 'a user or group name with "/"')
         entry, warnings = await super().build_record(ctx, view, before)
         groups = ctx.data.get("groups", ()) if await self._is_case_sensitive(view) else sorted(entry.groups)
         return msgspec.structs.replace(entry, groups=tuple(groups)), warnings

@@ -15,8 +15,7 @@ from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
-from holdfast.core.plugin.declared import Stored
+from holdfast.core.plugin import Boolean, Integer, Text
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected, translate_failure
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
@@ -115,9 +114,7 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     ] = False
     username_as_alias: Annotated[bool, Boolean("Use the username as the entity alias.")] = False
     case_sensitive_names: Annotated[
-        bool,
-        Boolean("Match the names under users/ and groups/ in their exact letter case."),
-        Stored(level=FeatureLevel.V0_4),
+        bool, Boolean("Match the names under users/ and groups/ in their exact letter case.")
     ] = False
 
     def __repr__(self) -> str:

@@ -6,7 +6,7 @@ the login succeeds. The copy applies until the replicated record changes.
 observed/<path>   in local storage: the revisions that the copy replaces, a line feed, and the record
 """
 
-from holdfast.core.plugin import FeatureLevel, StorageView
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.internal.replicas import lacks_primary, version_of
 from holdfast.core.plugin.local_storage import local_storage
 
@@ -26,7 +26,7 @@ async def put(view: StorageView, path: str, record: bytes, *, source: str = "") 
     """Store a record, unless it is unchanged. source: as for `get`."""
     local = local_storage(view)
     copy_path = f"{_COPIES}/{path}"
-    if lacks_primary(view) and await view.feature_level() >= FeatureLevel.V0_4:
+    if lacks_primary(view):
         if await get(view, path, source=source) != record:
             local.put(copy_path, await _revisions(view, path, source) + b"\n" + record)
         return

@@ -1,7 +1,7 @@
 """Maps the users and groups of an external identity provider to policies.
 
 users/<name>, groups/<name>   an `Entry`
-deleted-users/<name>          the last `Deletion` of a user's mapping, from feature level 8
+deleted-users/<name>          the last `Deletion` of a user's mapping
 """
 
 import unicodedata
@@ -14,7 +14,7 @@ import msgspec
 from holdfast.auth.common import observations
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, IfEmpty, StorageView, Texts
+from holdfast.core.plugin import Field, HandlerContext, IfEmpty, StorageView, Texts
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
@@ -135,7 +135,7 @@ class Entries(Records[Entry]):
         return Account(created=UNDATED if deletion is None else deletion.mapping_deleted)
 
     async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: Entry) -> None:  # noqa: ARG002
-        if self.folder == "users" and await view.feature_level() >= FeatureLevel.V0_9:
+        if self.folder == "users":
             save(view, _DELETED_USERS + self.named(ctx), Deletion(mapping_deleted=ctx.now))
 
     async def build_record(

@@ -8,7 +8,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -17,7 +16,7 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
-from holdfast.core.plugin.declared import require_levels, with_nulls
+from holdfast.core.plugin.declared import with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.internal.accounts import UNDATED, Account, CreationTime
@@ -180,8 +179,7 @@ class Records[T: msgspec.Struct](ABC):
         if before is None and self._count_max and await view.is_full(self.folder, self._count_max):
             raise FailedPrecondition(f"the limit of {self._count_max} {self._plural} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
-        await require_levels(view, record)
-        if self._are_accounts and await view.feature_level() >= FeatureLevel.V0_9:
+        if self._are_accounts:
             created = ctx.now if before is None else _creation_time(before)
             record = msgspec.structs.replace(record, account_created=created)
         warnings = (*warnings, *insecure.accept(self.grant_risks(record)))

@@ -14,7 +14,6 @@ from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -26,7 +25,7 @@ from holdfast.core.plugin import (
     StorageView,
     Texts,
 )
-from holdfast.core.plugin.declared import defaults, parameters, require_levels, response, updated
+from holdfast.core.plugin.declared import defaults, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings, stored_records
 from holdfast.core.plugin.fields import coerce_text
 from holdfast.core.plugin.forms import Policies
@@ -107,7 +106,6 @@ class Roles[T: AnyRole](Records[T]):
     finish: completes a role before it is stored, and may contact external services.
     aliases: maps a token parameter to an additional deprecated name that this auth method accepts for it. That name is
         used only if the request has neither the parameter nor its usual deprecated name.
-    gated: parameters that releases before 0.3.0 would not enforce. Setting one requires that feature level.
     resets: parameters that a write through Vault's API sets to their defaults if it omits them.
     """
 
@@ -123,10 +121,9 @@ class Roles[T: AnyRole](Records[T]):
         plural: str = "",
         finish: Callable[[HandlerContext, StorageView, T], Awaitable[T]] | None = None,
         aliases: Mapping[str, str] | None = None,
-        gated: Sequence[str] = (),
         resets: Sequence[str] = (),
     ) -> None:
-        self._aliases, self._gated, self._resets = aliases or {}, gated, resets
+        self._aliases, self._resets = aliases or {}, resets
         super().__init__(
             kind,
             "roles",
@@ -151,7 +148,6 @@ class Roles[T: AnyRole](Records[T]):
             values = {name: ctx.data[name] for name in (*self._own, *generated) if ctx.data[name] is not None}
             role = updated(self.kind, ctx.data, **values, params=TokenParams().changed(ctx.data, aliases=_OLDER))
             warnings = (*self._check(role), *insecure.accept(role.risks()))
-            await require_levels(view, role)
             self.put(view, self.named(ctx), role)
             return Response(warnings=warnings)
 
@@ -176,9 +172,6 @@ class Roles[T: AnyRole](Records[T]):
 
     async def build_record(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
         updates = {name: ctx.data[name] for name in self._own if ctx.data[name] is not None}
-        for name in self._gated:
-            if updates.get(name):
-                (await view.feature_level()).require(FeatureLevel.V0_3, name)
         data = {**ctx.data}
         if ctx.vault_api:
             data |= {name: defaults(self.kind)[name] for name in self._resets if data[name] is None}

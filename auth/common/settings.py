@@ -7,7 +7,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.declared import require_levels, with_nulls
+from holdfast.core.plugin.declared import with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.helpers.token_params import token_risks
@@ -145,8 +145,6 @@ class Settings[T]:
         if self._stays is not None:
             ctx = completed(ctx, self._fields, None if before is None else self._stays(before))
         settings = await self._make(ctx, view, before)
-        if isinstance(settings, msgspec.Struct):
-            await require_levels(view, settings)
         return Response(warnings=self.store(view, settings))
 
     def store(self, view: StorageView, settings: T) -> tuple[str, ...]:

@@ -16,8 +16,8 @@ from holdfast.auth.common.settings import Settings
 from holdfast.auth.gcp.instances import CLOUD_SCOPE, COMPUTE_SCOPE, Credentials, access_token, read_credentials
 from holdfast.common.insecure import url_risks
 from holdfast.core.outbound.shared_fetch import SharedFetch
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, IfEmpty, Object, StorageView, Text
-from holdfast.core.plugin.declared import Stored, Written, parameters, response, updated
+from holdfast.core.plugin import Field, HandlerContext, IfEmpty, Object, StorageView, Text
+from holdfast.core.plugin.declared import Written, parameters, response, updated
 from holdfast.core.plugin.forms import Defaulted, JsonText
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
@@ -67,7 +67,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     iam: str = ""
     crm: str = ""
     without_scheme: tuple[str, ...] = ()
-    """The endpoints that were written as HOST or HOST:PORT, from feature level 8. They are stored as URLs."""
+    """The endpoints that were written as HOST or HOST:PORT. They are stored as URLs."""
     credentials: Credentials | None = None
     iam_alias: Annotated[
         str,
@@ -77,12 +77,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         str,
         Defaulted("Source of the entity alias for gce roles.", choices=("role_id", "instance_id"), fallback="role_id"),
     ] = "role_id"
-    iam_metadata: Annotated[tuple[str, ...], _alias_fields("iam", _IAM_METADATA), Stored(level=FeatureLevel.V0_4)] = (
-        _IAM_METADATA
-    )
-    gce_metadata: Annotated[tuple[str, ...], _alias_fields("gce", _GCE_METADATA), Stored(level=FeatureLevel.V0_4)] = (
-        _GCE_METADATA
-    )
+    iam_metadata: Annotated[tuple[str, ...], _alias_fields("iam", _IAM_METADATA)] = _IAM_METADATA
+    gce_metadata: Annotated[tuple[str, ...], _alias_fields("gce", _GCE_METADATA)] = _GCE_METADATA
     disable_automated_rotation: DisableRotation = False
     identity_token_ttl: IdentityTokenTtl = 0
     service_account_email: FederatedIdentity = ""
@@ -136,8 +132,6 @@ async def _from_request(ctx: HandlerContext, view: StorageView, before: Config |
         name: url and check_http_url(_HTTPS + url if name in hosts else url, "custom_endpoint")
         for name, url in sent.items()
     }
-    if hosts:
-        (await view.feature_level()).require(FeatureLevel.V0_9, "a custom_endpoint without a scheme")
     without_scheme = tuple(sorted(hosts | (set(before.without_scheme) - sent.keys())))
     config = msgspec.structs.replace(updated(before, ctx.data), without_scheme=without_scheme, **urls)
     if (text := ctx.data["credentials"]) is not None:

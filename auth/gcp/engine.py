@@ -33,7 +33,6 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -130,9 +129,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         tuple[str, ...], Texts("Labels, as KEY:VALUE. The instance must have all of them.", if_empty=IfEmpty.EVERYTHING)
     ] = ()
     add_group_aliases: Annotated[
-        bool,
-        Boolean("Use project-ID, folder-ID and organization-ID as aliases of external identity groups."),
-        Stored(level=FeatureLevel.V0_4),
+        bool, Boolean("Use project-ID, folder-ID and organization-ID as aliases of external identity groups.")
     ] = False
     vault_matching: Annotated[
         bool,
@@ -140,7 +137,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
             "For an iam role, take the account's project, ID and address from IAM, and let * match a self-signed JWT,"
             " as Vault does."
         ),
-        Stored(level=FeatureLevel.V0_7, omit_empty=True),
+        Stored(omit_empty=True),
     ] = False
 
     @property
@@ -455,11 +452,7 @@ def _check_role(role: Role) -> Sequence[str]:
     return ()
 
 
-async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
-    if role.is_unbound:  # earlier releases would accept every identity
-        (await view.feature_level()).require(FeatureLevel.V0_4, "a role without bound_projects or service accounts")
-    if "" in (*role.bound_projects, *role.bound_service_accounts):  # there it would match a JWT without that claim
-        (await view.feature_level()).require(FeatureLevel.V0_4, "an empty project or service account")
+async def _finish(ctx: HandlerContext, _view: StorageView, role: Role) -> Role:
     return msgspec.structs.replace(role, role_id=role.role_id or ctx.random_bytes(16).hex())
 
 

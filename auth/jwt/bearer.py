@@ -15,7 +15,7 @@ from holdfast.auth.common.jwt_claims import Role, check_bindings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
-from holdfast.core.plugin import FeatureLevel, HandlerContext, IfEmpty, Login, StorageView, Texts, TokenType
+from holdfast.core.plugin import HandlerContext, IfEmpty, Login, StorageView, Texts, TokenType
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.proto.errors import InvalidArgument
 
@@ -76,8 +76,6 @@ class BearerRoles:
 
     async def _build_config(self, ctx: HandlerContext, view: StorageView, _: BearerConfig | None) -> BearerConfig:
         names = tuple(name.lower() for name in ctx.data["roles"] or ())
-        if names:  # an earlier release could not turn it off
-            (await view.feature_level()).require(FeatureLevel.V0_6, "accepting bearer tokens")
         for number, name in enumerate(names, 1):
             if remedy := await self._find_remedy(view, name):
                 raise InvalidArgument(f"entry {number} of roles cannot accept bearer tokens: {remedy}", field="roles")

@@ -29,7 +29,6 @@ from holdfast.auth.common.settings import Settings
 from holdfast.auth.jwt import bearer, browser, device, posted, providers, userinfo
 from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
-    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -458,8 +457,6 @@ async def _validated_config(ctx: HandlerContext, view: StorageView, before: Conf
     if config.jwks_url or config.discovery_url:
         trust_of(config.ca_pem, used_ca)
     providers.validate(config.provider_config, vault_mode=ctx.vault_mode)
-    if config.jwks_pairs or config.provider_config or config.oidc_response_mode == "form_post":
-        (await view.feature_level()).require(FeatureLevel.V0_4, "jwks_pairs, provider_config or form_post")
     for path in ("keys", *(f"keys-{index}" for index in range(len(before.jwks_pairs)))):
         view.delete(path)
     return config

@@ -28,7 +28,6 @@ from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.external_state import ExternalState
-from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due
@@ -394,7 +393,7 @@ class AwsEngine:
         if not found:
             await self._check_account(context, root)
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
-        if not found and now < consistent_at and compatibility.retries_aws_user_removal(await view.feature_level()):
+        if not found and now < consistent_at:
             await OBLIGATIONS.save(view, name, user_obligation(name, due=now + AGAIN_S, search_until=consistent_at))
 
     async def _check_account(self, context: LeaseContext, root: RootConfig) -> None:

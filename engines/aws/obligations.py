@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, delete_entries, due_at, find_entries
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, delete_entries, find_entries
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.obligations import Obligation, ObligationStore
 from holdfast.core.plugin.records import find
@@ -105,13 +105,6 @@ class _LegacyQueue:
                 return None
             obligation = rotation_obligation(root, min(entries))
         return replace(obligation, problem=max(entries.values()))
-
-    async def save(self, view: StorageView, name: str, obligation: Obligation) -> None:
-        if "key_id" in obligation.target:  # there is no such entry
-            return
-        if obligation.search_until > obligation.due:
-            view.put(due_at(obligation.search_until, *_index_name(name)), b"")
-        view.put(due_at(obligation.due, *_index_name(name)), obligation.problem.encode())
 
     async def delete(self, view: StorageView, name: str) -> None:
         await delete_entries(view, *_index_name(name))

@@ -11,7 +11,7 @@ from typing import Annotated, Self
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, IfEmpty, Integer, StorageView, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import JsonText, Metadata
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
@@ -21,7 +21,7 @@ from holdfast.core.plugin.records import find
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 
 USERS = "users"
-"""Below feature level 6, the name under which the due index lists IAM users whose deletion must be repeated."""
+"""The name under which old data's due index lists IAM users whose deletion must be repeated."""
 
 USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_token", "session_token"
 
@@ -140,7 +140,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     vault_session_names: Annotated[
         bool,
         Boolean("Name the sessions of assumed roles like IAM users, with the caller and the role, as Vault does."),
-        Stored(level=FeatureLevel.V0_7, omit_empty=True),
+        Stored(omit_empty=True),
     ] = False
     written: Written = ()
     has_one_path: bool = False

@@ -14,7 +14,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.declared import parameters, require_levels, response, updated
+from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.fields import BLANK
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
@@ -79,7 +79,6 @@ class Roles(Folder[Role]):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
         if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
             raise InvalidArgument("default_sts_ttl must not be longer than max_sts_ttl", field="default_sts_ttl")
-        await require_levels(view, role)
         warnings = insecure.accept(role_risks(role))
         self.save(ctx, view, role)
         legacy_warnings = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)

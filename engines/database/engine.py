@@ -16,7 +16,6 @@ from holdfast.core.leases.repointing import Repointing
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -73,7 +72,7 @@ from holdfast.engines.database.credential_types import (
 from holdfast.engines.database.diagnostics import INVENTORY, diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, name_servers, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
-from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed, is_nosql
+from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed
 from holdfast.engines.database.records import (
     CONFIG,
     DELETED_ROLES,
@@ -435,7 +434,7 @@ class DatabaseEngine:
         """Create or update a connection, verifying it first unless `verify_connection` is false."""
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
-        after = await self._build_config(ctx, view, before)
+        after = await self._build_config(ctx, before)
         repointing = _find_repointing(name, before, after)
         warnings = await repointing.warn(view) if repointing else ()
 
@@ -468,12 +467,12 @@ class DatabaseEngine:
 
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
-        self._root.adopt(view, ctx.fields["name"], await self._build_config(ctx, view, None), ctx.now.timestamp())
+        self._root.adopt(view, ctx.fields["name"], await self._build_config(ctx, None), ctx.now.timestamp())
         return Response()
 
-    async def _probe(self, ctx: HandlerContext, view: StorageView, until: Deadline) -> None:
+    async def _probe(self, ctx: HandlerContext, view: StorageView, until: Deadline) -> None:  # noqa: ARG002
         """Log in with the current password only, because a second one would be a second attempt."""
-        config = await self._build_config(ctx, view, None)
+        config = await self._build_config(ctx, None)
         if config.binary is not None:
             raise InvalidArgument("a preflight initializes no binary plugin: try its handshake", field="plugin_name")
         if config.plugin_name == "postgresql-database-plugin":
@@ -483,7 +482,7 @@ class DatabaseEngine:
         else:
             await self._connections.verify(msgspec.structs.replace(config, next_password=""), until)
 
-    async def _build_config(self, ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+    async def _build_config(self, ctx: HandlerContext, before: Config | None) -> Config:
         """Apply the request's parameters to a stored connection, if any, and validate the result."""
         sent = {key: value for key, value in ctx.data.items() if value is not None}
         other = sent.pop("other_details", {})
@@ -502,18 +501,14 @@ class DatabaseEngine:
         if binary := binary_configs.select_plugin(self._connections.plugins, ctx, plugin_name, before):
             after = binary_configs.build(binary, sent, other, before)
         else:
-            after = await self._build_built_in(view, sent | {"plugin_name": plugin_name}, other, before)
+            after = await self._build_built_in(sent | {"plugin_name": plugin_name}, other, before)
         # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
         for warning in insecure.accept(await self._connections.all_risks(after)):
             log.warning("insecure_database_connection", connection=ctx.fields["name"], message=warning)
         return after
 
-    async def _build_built_in(
-        self, view: StorageView, sent: dict[str, Any], other: Mapping[str, Any], before: Config | None
-    ) -> Config:
+    async def _build_built_in(self, sent: dict[str, Any], other: Mapping[str, Any], before: Config | None) -> Config:
         plugin_name = sent["plugin_name"]
-        if is_nosql(plugin_name):
-            (await view.feature_level()).require(FeatureLevel.V0_4, plugin_name)
         driver = await self._connections.user_driver(Config(plugin_name=plugin_name))
         if before is not None and before.binary is not None:  # its TLS details would be lost
             raise InvalidArgument(
@@ -541,15 +536,9 @@ class DatabaseEngine:
             )  # a pending password applies only to the same login
         driver.check(after)
         if after.target.tls != Tls() or after.password_authentication == SCRAM:
-            level = await view.feature_level()  # earlier versions would ignore these parameters
-            level.require(FeatureLevel.V0_3, "a database connection with TLS parameters or scram-sha-256")
             await asyncio.to_thread(check_tls, after.target.tls)
         if after.password_authentication == SCRAM:
             await self._connections.encode_password(after, "example")  # raises if the driver cannot hash passwords
-        if after.skip_static_role_import_rotation:
-            (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
-        if after.max_open_connections < 0:
-            (await view.feature_level()).require(FeatureLevel.V0_3, "a negative max_open_connections")
         return after
 
     async def reset(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -585,17 +574,14 @@ class DatabaseEngine:
         """Create or update a role."""
         name = ctx.fields["name"]
         before = await find(view, ROLES, name, Role)
-        data = (await with_credential_config(ctx, view)).data
+        data = with_credential_config(ctx).data
         sent = {key: value for key, value in data.items() if value is not None}
         credential_type = sent.get("credential_type", before.credential_type if before else "")
-        if credential_type not in ("", "password"):  # earlier versions would issue a password
-            (await view.feature_level()).require(FeatureLevel.V0_4, f"credential_type={credential_type}")
+        if credential_type not in ("", "password"):
             sent["key_config"] = key_config(credential_type, ctx.data["credential_config"] or {})
             sent["ca_private_key"] = (ctx.data["credential_config"] or {}).get("ca_private_key", "")
         if not sent.get("db_name", before is not None and "db_name" not in sent):
             raise InvalidArgument("db_name is missing: send the name of a connection under config/", field="db_name")
-        if not fits_in_lease(sent.get("revocation_statements", ())):
-            (await view.feature_level()).require(FeatureLevel.V0_4, "revocation_statements of over 8 KiB")
         save(view, ROLES, name, Role(**sent) if before is None else msgspec.structs.replace(before, **sent))
         return Response()
 

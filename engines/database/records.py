@@ -15,7 +15,7 @@ import msgspec
 
 from holdfast.common.durations import parse_seconds
 from holdfast.common.network.connect import AGE_MAX_S
-from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView, Texts, records
+from holdfast.core.plugin import HandlerContext, StorageView, Texts, records
 from holdfast.core.plugin.fields import INTEGER_MAX
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
@@ -154,12 +154,10 @@ class Statements(Texts):
         return tuple(text for text in texts if text.strip())
 
 
-async def with_credential_config(ctx: HandlerContext, view: StorageView) -> HandlerContext:
+def with_credential_config(ctx: HandlerContext) -> HandlerContext:
     """Return the context of a role's write with `credential_config` replaced by the role's `password_policy`."""
     data = dict(ctx.data)
     data["password_policy"] = (data.pop("credential_config") or {}).get("password_policy")
-    if data["password_policy"]:
-        (await view.feature_level()).require(FeatureLevel.V0_4, "credential_config")
     return msgspec.structs.replace(ctx, data=data)
 
 

@@ -129,7 +129,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
 
     async def _with_credentials(self, ctx: HandlerContext, view: StorageView) -> HandlerContext:
         """Return the context of a write with `credential_config` replaced by the role's fields."""
-        before, data = await self.find(ctx, view), dict((await with_credential_config(ctx, view)).data)
+        before, data = await self.find(ctx, view), dict(with_credential_config(ctx).data)
         stored_type = (before.credential_type if before else "") or "password"
         credential_type = data["credential_type"] or stored_type
         if credential_type == CERTIFICATE or (before and credential_type != stored_type):

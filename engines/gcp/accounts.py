@@ -28,9 +28,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.import_paths import import_path
-from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.presentation import UNCONFIRMED, Format
 from holdfast.core.plugin.side_effects import (
     LATE_S,
@@ -211,7 +209,6 @@ class Accounts(Folder[Account]):
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update an account. Changing a roleset's bindings replaces its service account."""
         parameters = {key: value for key, value in ctx.data.items() if value is not None}
-        bindings.require_level(parameters.get("bindings", ""), await view.feature_level())
         email = parameters.pop("service_account_email", "")
         before = await self.find(ctx, view)
         if before is None:
@@ -236,7 +233,6 @@ class Accounts(Folder[Account]):
     async def import_account(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store an account from a Vault snapshot, whose service account, bindings and key already exist."""
         account = Account(**{key: value for key, value in ctx.data.items() if value is not None})
-        bindings.require_level(account.bindings, await view.feature_level())
         needs_key = account.secret_type == TOKEN or bool(account.private_key)
         if needs_key and not await ctx.compute(is_rsa_key, account.private_key):
             raise InvalidArgument("private_key must be an RSA key in PEM", field="private_key")
@@ -306,7 +302,7 @@ class Accounts(Folder[Account]):
         granted = "" if key_only else after.bindings
         checked = await self._possibly_prior(view, after.email, granted)
         progress = Provisioning(
-            source=KeySource(self._google, auth, await view.feature_level()),
+            source=KeySource(self._google, auth),
             threads=self._threads,
             locks=self._locks,
             account=after,
@@ -349,15 +345,13 @@ class Accounts(Folder[Account]):
             await OBLIGATIONS.cancel(view, intent)
 
         await store_intent(view, ctx.now)
-        if self.path == STATIC:
-            await legacy_markers.mark_gcp_account_write(view, intent)
         return Response(
             act=SteppedSideEffect(do=progress.run_step, checkpoint=store_intent, record=record, forget=discard_intent)
         )
 
     async def _possibly_prior(self, view: StorageView, email: str, granted: str) -> str:
         """Return the bindings of a write that someone else may have granted already."""
-        if self.path == ROLESETS or not granted or not compatibility.reads_obligations(await view.feature_level()):
+        if self.path == ROLESETS or not granted:
             return ""
         return bindings.subtract(granted, await prior_grants.find_managed(view, email))
 

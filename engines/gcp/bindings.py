@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from holdfast.common.hcl import Body, HclError, parse, plain, reject
-from holdfast.core.plugin import FeatureLevel, Text
+from holdfast.core.plugin import Text
 from holdfast.core.plugin.presentation import Format
-from holdfast.engines.gcp.resources import basic_endpoint, policy_endpoint
+from holdfast.engines.gcp.resources import policy_endpoint
 from holdfast.proto.errors import InvalidArgument
 
 Bindings = dict[str, list[str]]
@@ -44,13 +44,6 @@ def read(text: str) -> Bindings:
             reject(item.at, "* is not a wildcard here: name each resource and each role")
         bindings.setdefault(item.labels[0], []).extend(roles)
     return bindings
-
-
-def require_level(text: str, level: FeatureLevel) -> None:
-    """Raise FailedPrecondition if a node of the cluster might be unable to remove one of the bindings."""
-    for resource in read(text):
-        if basic_endpoint(resource) is None:
-            level.require(FeatureLevel.V0_7, f"a binding on {resource}")
 
 
 def subtract(text: str, other: str) -> str:

@@ -13,7 +13,6 @@ import msgspec
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.removals import Removal, RemovalWaits, using_root_key
 from holdfast.core.plugin.side_effects import (
@@ -168,7 +167,6 @@ async def _bindings_in_use(view: StorageView, deletion: PendingDeletion, now: fl
     """
     if deletion.whole or not deletion.bindings:
         return "", ""
-    await legacy_markers.watch_gcp_account_writes(view)
     email = deletion.email.lower()
     stored = [
         account.bindings async for _, account in stored_records(view, STATIC, Account) if account.email.lower() == email

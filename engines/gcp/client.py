@@ -298,7 +298,7 @@ def _key_error(body: Any) -> FailedPrecondition:
     """Classify status 400 for a new key. Only the text or the constraint's name shows that uploads are forbidden."""
     problem = f"Google Cloud rejected the new key ({describe_error(400, body)})"
     if re.search(r"(?i)key ?upload", str(body)):
-        return UploadForbidden(f"{problem}: allow uploads, or raise the feature level to 6, and Google creates the key")
+        return UploadForbidden(problem)
     return FailedPrecondition(f"{problem}: check the organization's policies, and the limit of ten keys per account")
 
 

@@ -136,7 +136,7 @@ class CredentialIssuer:
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 
         public = fingerprint(private_key)  # identifies the lease's key, even if Google creates another in its place
-        source = KeySource(self._google, auth, await view.feature_level(), algorithm)
+        source = KeySource(self._google, auth, algorithm)
         key = AccountKey()
 
         def add_key(until: Deadline) -> str:

@@ -272,7 +272,7 @@ class GcpEngine:
             ),
             now + LATE_S,
         )
-        source = KeySource(self._google, auth, await view.feature_level())
+        source = KeySource(self._google, auth)
         key = AccountKey()
 
         async def do(context: SideEffectContext) -> None:

@@ -7,7 +7,7 @@ key, but nothing distinguishes it from a key that someone else created then. Suc
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from holdfast.core.plugin import FeatureLevel, StorageView
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.records import find
@@ -44,7 +44,6 @@ class KeySource:
 
     google: GoogleClient
     api_context: ApiContext
-    level: FeatureLevel
     algorithm: str = RSA_2048
 
     def add(self, email: str, private_key: str, not_after: datetime, until: Deadline) -> AccountKey:
@@ -53,8 +52,7 @@ class KeySource:
         try:
             return AccountKey(self.google.add_key(self.api_context, email, public, until), private_key)
         except NothingDone as failure:
-            # Earlier releases would not report a key whose creation was interrupted.
-            if not isinstance(failure.error, UploadForbidden) or self.level < FeatureLevel.V0_7:
+            if not isinstance(failure.error, UploadForbidden):
                 raise
         credentials, expiry = self.google.create_key(self.api_context, email, self.algorithm, until)
         return AccountKey(credentials.private_key_id, credentials.private_key, expiry)
@@ -65,8 +63,6 @@ async def describe_lost_keys(
 ) -> str:
     """Describe the keys that Google may have created in place of one that was not found, or return ""."""
     if deletion.key_id or api_context.now.timestamp() < deletion.search_until:
-        return ""
-    if await view.feature_level() < FeatureLevel.V0_7:
         return ""
     requested_at = deletion.search_until - CONSISTENT_AFTER_S
     created = await threads.undo(google.created_keys, api_context, deletion.email)

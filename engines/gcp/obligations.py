@@ -6,10 +6,10 @@ import msgspec
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.helpers.due_index import delete_entries, due_at, find_entries
+from holdfast.core.plugin.helpers.due_index import delete_entries, find_entries
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.obligations import Obligation, ObligationStore
-from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.records import find
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.keys import fingerprint
 from holdfast.engines.gcp.records import CONFIG, DOOMED, ROLESETS, STATIC, Account, Config, PendingDeletion
@@ -27,10 +27,6 @@ class _LegacyQueue:
             return None
         due, problem = min((await find_entries(view, DOOMED, name)).items(), default=(0, ""))
         return _to_obligation(deletion, due, problem)
-
-    async def save(self, view: StorageView, name: str, obligation: Obligation) -> None:
-        save(view, f"{DOOMED}/{name}", to_deletion(obligation))
-        view.put(due_at(obligation.due, DOOMED, name), obligation.problem.encode())
 
     async def delete(self, view: StorageView, name: str) -> None:
         if await view.get(f"{DOOMED}/{name}") is not None:

@@ -1,6 +1,6 @@
 """The roles that a service account had before a static account named them. They are never revoked.
 
-prior-grants/<digest of the email address>   the bindings as HCL, from feature level 6
+prior-grants/<digest of the email address>   the bindings as HCL
 """
 
 import hashlib

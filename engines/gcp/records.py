@@ -4,7 +4,7 @@ config/root                   the engine's credentials (`Config`)
 roleset/<name>                a service account that the engine created (`Account`)
 static-account/<name>         an existing service account (`Account`)
 impersonated-account/<name>   a service account that the engine impersonates (`Impersonated`)
-doomed/<id>                   below feature level 6, an obligation (`PendingDeletion`)
+doomed/<id>                   in old data, an obligation (`PendingDeletion`)
 prior-grants/<digest>         see `prior_grants.py`
 key-id/<fingerprint>          the id of a leased key
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`

@@ -22,7 +22,7 @@ _BASIC_TYPES = (
     (r"projects/[^/]+/locations/[^/]+/keyRings/[^/]+(/cryptoKeys/[^/]+)?", "cloudkms", "v1", "get"),
     (r"b/[^/]+", "storage", "storage/v1", "storage"),
 )
-"""The names that releases up to 0.6.0 accept. They have these services, whatever their host."""
+"""The names that have these services, whatever their host. Stored bindings depend on that."""
 
 _STYLES: Mapping[str, tuple[str, str, Any, str, str]] = {
     "get": ("GET", ":getIamPolicy?options.requestedPolicyVersion=3", None, "POST", ":setIamPolicy"),
@@ -90,11 +90,11 @@ class PolicyEndpoint:
 @functools.lru_cache(maxsize=1024)
 def policy_endpoint(resource: str) -> PolicyEndpoint | None:
     """Return a resource's policy endpoint, or None if its type is unknown or its relative name is ambiguous."""
-    return basic_endpoint(resource) or _find_in_table(resource)
+    return _basic_endpoint(resource) or _find_in_table(resource)
 
 
-def basic_endpoint(resource: str) -> PolicyEndpoint | None:
-    """Return the policy endpoint of a name that needs no feature level, or None."""
+def _basic_endpoint(resource: str) -> PolicyEndpoint | None:
+    """Return the policy endpoint of a name in `_BASIC_TYPES`, or None."""
     path = re.sub(r"^(https:)?//[^/]+/(storage/v1/)?", "", resource).strip("/")
     path = re.sub(r"^buckets/", "b/", path)
     for pattern, service, base, style in _BASIC_TYPES:

@@ -22,7 +22,7 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.kv_paths import missing_secret
-from holdfast.core.plugin import MALFORMED, FeatureLevel, HandlerContext, Response, StorageView, StoredJson
+from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
 from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS, OTHER_VERSIONS_MAX
@@ -62,17 +62,8 @@ async def store(ctx: HandlerContext, view: StorageView, before: Secret | None, a
         if not is_write:
             after = msgspec.structs.replace(after, changed=ctx.now)
         if not is_write or after.stages or after.rotates or (before is not None and before.stages):
-            after = await with_timeline(view, before, after, ctx.now)
+            after = with_move(before, after, ctx.now)
         await put_metadata(view, ctx.fields["path"], before, after)
-
-
-async def with_timeline(
-    view: StorageView, before: Secret | None, after: Secret, now: datetime, *, arrives_late: bool = False
-) -> Secret:
-    """Return `timeline.with_move`, or the secret without moves while a node could change it and record none."""
-    if await view.feature_level() < FeatureLevel.V0_8:
-        return msgspec.structs.replace(after, moves=msgspec.UNSET, moves_since=msgspec.UNSET)
-    return with_move(before, after, now, arrives_late=arrives_late)
 
 
 async def put_metadata(view: StorageView, path: str, before: Secret | None, after: Secret) -> None:

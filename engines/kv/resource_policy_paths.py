@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Mapping
 
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -21,7 +20,6 @@ from holdfast.engines.kv.records import decode_secret, load, load_for_update, no
 from holdfast.engines.kv.resource_policy import (
     MALFORMED_POLICY,
     denies,
-    is_enforceable,
     is_public,
     load_policy,
     parse_new_statements,
@@ -51,9 +49,6 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     text = ctx.data["policy"]
     statements = parse_new_statements(text)
-    if not all(map(is_enforceable, statements)):  # 0.4.0 could not parse the policy, and would deny every request
-        feature = "an Allow statement with a Condition, a NotResource or other principals than AWS"
-        (await view.feature_level()).require(FeatureLevel.V0_5, feature)
     if ctx.data["block_public"] and any(map(is_public, statements)):
         raise InvalidArgument(
             "the policy grants public access: name specific principals", field="policy", details=PUBLIC_POLICY

@@ -31,7 +31,7 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     recovery_window_s: the default recovery window of a deleted secret; 0 disables recovery.
     purge_protection: whether permanent removal is forbidden until the recovery window has expired.
-    azure_vault: see `core/plugin/helpers/azure_vault.py`. Needs feature level 5.
+    azure_vault: see `core/plugin/helpers/azure_vault.py`.
     """
 
     max_versions: int = 0
@@ -94,17 +94,17 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     stages: the labels that differ from the implicit ones (`stages.to_store`).
     changed: the time of the last change other than a new version.
     rotates: whether a rotation may have moved its labels. Whether one is configured is known only from its record
-        (`rotation/state.py`), although releases up to 0.4.0 look for that only if this is set.
+        (`rotation/state.py`).
     promised: the version id reserved by a rotation in progress, or "".
     key: the transit key ("<mount>/<name>") that additionally encrypts new versions, or "".
-    key_id: the name by which an AWS client selected `key`. It is only displayed, so older releases may drop it.
+    key_id: the name by which an AWS client selected `key`. It is only displayed.
     guarded: whether the secret has a resource policy (`resource_policy.py`).
     replicas: the clusters that AWS clients requested replication to.
     replica_key_ids: the KmsKeyId that AWS clients gave for each replica. It is only displayed, like `key_id`.
     had_tags: set when the last tag is removed, after which AWS shows an empty list. It is only displayed.
-    arrived: when a move or copy put the secret at its path. Only a restore reads it, so older releases may drop it.
-    attribution: who changed the secret (`attribution.py`). It is only displayed, so older releases may drop it.
-    moves: oldest first (`timeline.py`). Stored from feature level 7.
+    arrived: when a move or copy put the secret at its path. Only a restore reads it.
+    attribution: who changed the secret (`attribution.py`). It is only displayed.
+    moves: oldest first (`timeline.py`).
     moves_since: from when `moves` is complete, unless it always was.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
     """

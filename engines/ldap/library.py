@@ -14,7 +14,6 @@ import msgspec
 
 from holdfast.core.plugin import (
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -172,8 +171,6 @@ class Libraries(Folder[Library]):
     async def import_library(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a library and its check-outs from a Vault snapshot, without changing any password."""
         library = _build_library(ctx, None)
-        if "/" in ctx.fields["name"]:
-            (await view.feature_level()).require(FeatureLevel.V0_4, 'a library name with "/"')
         await self._store(ctx, view, None, library)
         for account in library.service_account_names:
             if (entity_id := ctx.data["checked_out"].get(account)) is not None:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.helpers import compatibility, left_in_place
+from holdfast.core.plugin.helpers import left_in_place
 from holdfast.core.plugin.helpers.credentials import issuing_server
 from holdfast.core.plugin.helpers.due_index import AGAIN_S
 from holdfast.core.plugin.internal.error_kinds import EXPLAINED
@@ -66,7 +66,7 @@ class AccountRevoker:
         now = context.now.timestamp()
         replicated_at = context.issued.timestamp() + REPLICATED_AFTER_S
         may_appear = missed and now < replicated_at and ("," in config.url or config.schema == "ad")
-        if may_appear and compatibility.reads_obligations(await view.feature_level()):
+        if may_appear:
             obligation = Obligation(
                 description=f"the entry {missed[0]}",
                 target=dict(context.private),

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.internal.replicas import is_secondary
 from holdfast.core.plugin.local_storage import local_storage
 from holdfast.engines.pki import records
@@ -40,20 +40,16 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG
 async def write(ctx: HandlerContext, view: StorageView) -> Response:
     """Update a secondary's own URLs. Any other cluster updates the shared ones, and then uses those."""
     changes = {name: ctx.data[name] for name in FIELDS if ctx.data[name] is not None}
-    shared = await records.load_settings(view)
-    level = await view.feature_level()
-    if not await is_secondary(view):
+    if await is_secondary(view):
+        await _update_override(view, changes)
+    else:
+        shared = await records.load_settings(view)
         records.save(view, "settings", msgspec.structs.replace(shared, **changes))
         await _update_override(view, dict.fromkeys(changes, ""))
-    elif level >= FeatureLevel.V0_7 or msgspec.structs.replace(shared, **changes) != shared:
-        level.require(FeatureLevel.V0_7, "a secondary's own config/cluster")
-        await _update_override(view, changes)
     return await read(ctx, view)
 
 
 async def _load_override(view: StorageView) -> ClusterUrls:
-    if await view.feature_level() < FeatureLevel.V0_7:
-        return ClusterUrls()
     return await records.find(local_storage(view), _OVERRIDE, ClusterUrls) or ClusterUrls()
 
 

@@ -9,7 +9,6 @@ import msgspec
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -132,14 +131,12 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["max_staleness"] is not None:
         changes["max_staleness_s"] = ctx.data["max_staleness"]
     if ctx.data["max_staleness"]:
-        await _begin_heartbeats(ctx, view)
+        _begin_heartbeats(ctx, view)
     changed: CrlSettings = msgspec.structs.replace(
         settings.crl, **changes, spellings=tuple(spellings.items()), since=int(ctx.now.timestamp())
     )
     if changed.expiry_s < 60 or 0 < changed.ocsp_expiry_s < 60:
         raise InvalidArgument("expiry and ocsp_expiry must be at least one minute", field="expiry")
-    if not changed.ocsp_expiry_s:
-        (await view.feature_level()).require(FeatureLevel.V0_3, "ocsp_expiry=0")
     if changed.auto_rebuild and changed.grace_s >= changed.expiry_s:
         raise InvalidArgument(
             "auto_rebuild_grace_period must be shorter than expiry", field="auto_rebuild_grace_period"
@@ -150,8 +147,7 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     return await read_crl(ctx, view)
 
 
-async def _begin_heartbeats(ctx: HandlerContext, view: StorageView) -> None:
-    (await view.feature_level()).require(FeatureLevel.V0_7, "max_staleness")
+def _begin_heartbeats(ctx: HandlerContext, view: StorageView) -> None:
     if ctx.data["max_staleness"] < freshness.STALENESS_S_MIN:
         raise InvalidArgument(
             f"max_staleness must be 0 or at least {freshness.STALENESS_S_MIN} seconds", field="max_staleness"

@@ -267,7 +267,7 @@ async def _patch_role(ctx: HandlerContext, view: StorageView) -> Response:
 async def _save_role(
     ctx: HandlerContext, view: StorageView, data: Mapping[str, Any], current: role.Role | None
 ) -> Response:
-    new_role = role.role_from_request(data, current, await view.feature_level())
+    new_role = role.role_from_request(data, current)
     if ctx.vault_api:
         new_role = role.with_vault_defaults(new_role, await _issuer_key_type(view, new_role.issuer_ref))
     if data["serial_number_source"] == "" and new_role.serial_number_source != role.JSON_ONLY:

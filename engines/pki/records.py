@@ -197,7 +197,6 @@ class Key(Record, frozen=True, kw_only=True):
     enabled: bool | msgspec.UnsetType = msgspec.UNSET
     """False rejects new certificates, issuers and CSRs. Its issuers still sign CRLs and OCSP responses."""
     managed: ManagedKey | msgspec.UnsetType = msgspec.UNSET
-    """Stored from feature level 8."""
 
     @classmethod
     def from_managed(cls, managed: ManagedKey) -> Key:

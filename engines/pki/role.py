@@ -7,9 +7,8 @@ from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, IfEmpty, Integer, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, Field, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.declared import parameters, response
-from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.issuance.certificate_policies import PolicyIdentifiers
@@ -205,40 +204,28 @@ VERBATIM = Role(
 
 
 _SUBJECT_RULES = {"subject_order": VAULT_ORDER, "serial_number_source": JSON_OR_CSR}
-"""The defaults, for new roles, of the certificate subject parameters that releases before 0.3 ignore."""
+"""The defaults, for new roles, of the certificate subject parameters that a rewritten role keeps."""
 
 
-def role_from_request(data: Mapping[str, Any], current: Role | None, level: FeatureLevel) -> Role:
+def role_from_request(data: Mapping[str, Any], current: Role | None) -> Role:
     """Build a role from request parameters. Raise InvalidArgument if they are invalid.
 
     current: the role that is replaced, if any. Subject settings (`_SUBJECT_RULES`) that the request omits are copied
         from it, so that the role's certificates keep the same distinguished name.
-    level: the cluster's feature level. Subject settings that differ from the behavior before release 0.3 require that
-        release's level.
     """
     values: dict[str, Any] = {name: data[name] for name in ROLE_FIELDS} | {
         "key_type": data["key_type"] or keys.DEFAULT_KEY_TYPE,
         "issuer_ref": data["issuer_ref"] or "default",
     }
     for name, default in _SUBJECT_RULES.items():
-        legacy = getattr(Role(), name)
-        inherited = (
-            getattr(current, name) if current else default if compatibility.applies_pki_subject_rules(level) else legacy
-        )
-        values[name] = values[name] or inherited
-        if values[name] != legacy:
-            level.require(FeatureLevel.V0_3, f"{name}={values[name]}")
+        values[name] = values[name] or (getattr(current, name) if current else default)
     role = Role(**values)
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     check_signature_bits(role.signature_bits)
-    can_encode_any_country = role.subject_order == VAULT_ORDER and compatibility.encodes_any_country(level)
-    if not (can_encode_any_country or all(map(_PRINTABLE.fullmatch, role.country))):
+    if role.subject_order != VAULT_ORDER and not all(map(_PRINTABLE.fullmatch, role.country)):
         raise InvalidArgument("country must be two-letter codes, such as DE", field="country")
-    # An unused size is read back unchanged, as in Vault. Releases before 0.3 would require it of Ed25519 keys.
-    is_unused = role.key_type == ANY_KEY or (
-        role.key_type == "ed25519" and compatibility.ignores_ed25519_key_bits(level)
-    )
+    is_unused = role.key_type in (ANY_KEY, "ed25519")  # an unused size is read back unchanged, as in Vault
     bits = role.key_bits if is_unused else keys.resolve_key_bits(role.key_type, role.key_bits)
     return msgspec.structs.replace(role, key_bits=bits, generate_lease=role.generate_lease and not role.no_store)
 

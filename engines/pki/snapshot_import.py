@@ -24,7 +24,7 @@ from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, un
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
-from holdfast.engines.pki import encoding, encoding_levels, keys, records
+from holdfast.engines.pki import encoding, keys, records
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme import store as acme
 from holdfast.engines.pki.acme.problems import Problem
@@ -91,7 +91,6 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     der = encoding.read_first_certificate_der(data["certificate"], "certificate")
     certificate = parse_certificate(der)
     issuer_endpoints.check_is_ca(certificate, "certificate")
-    await encoding_levels.check_issuer(view, der)
     fingerprint = hierarchy.describe(der).key_fingerprint
     key_id = next((key_id for key_id, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
     urls = Urls(**{kind: data[kind] or () for kind in URLS}, templating=bool(data["enable_aia_url_templating"]))
@@ -107,7 +106,7 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         urls=None if urls == Urls() else urls,
         revoked=int(unix_time(data["revocation_time"])),
     )
-    algorithm = await issuer_endpoints.resolve_algorithm(view, issuer, data["revocation_signature_algorithm"] or "")
+    algorithm = issuer_endpoints.resolve_algorithm(issuer, data["revocation_signature_algorithm"] or "")
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, revocation_algorithm=algorithm))
     serial = encoding.format_serial(certificate.serial_number)
     entry = IndexEntry(name=name, key_id=key_id, serial=serial, fingerprint=hashlib.sha256(der).digest())

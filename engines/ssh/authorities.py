@@ -1,7 +1,7 @@
 """The stored CA keys of a mount, which the API calls issuers.
 
 ca             the default issuer
-issuers/<id>   each other issuer, from feature level 6
+issuers/<id>   each other issuer
 
 An issuer's ID derives from its public key, so a CA of an earlier release is an issuer without a migration.
 """
@@ -39,11 +39,11 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool | msgspec.UnsetType = msgspec.UNSET
     """Whether it signs. Its public key is served either way."""
     default_since: datetime | msgspec.UnsetType = msgspec.UNSET
-    """Shows after a failover whether an unsent deletion of `ca` meant this key. Stored from feature level 6."""
+    """Shows after a failover whether an unsent deletion of `ca` meant this key."""
     is_provisional: bool | msgspec.UnsetType = msgspec.UNSET
-    """Whether it is the default only because it was the mount's first issuer. Stored from feature level 7."""
+    """Whether it is the default only because it was the mount's first issuer."""
     managed: ManagedKey | msgspec.UnsetType = msgspec.UNSET
-    """The key in the HSM, if `private` is empty. Stored from feature level 8."""
+    """The key in the HSM, if `private` is empty."""
 
     @property
     def id(self) -> str:

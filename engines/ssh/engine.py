@@ -14,7 +14,6 @@ import msgspec
 from holdfast.common import insecure
 from holdfast.core.plugin import (
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -262,12 +261,7 @@ class SshEngine:
         role = (
             role_from_request(ctx.data) if ctx.data["key_type"] == "ca" else passwords.otp_role_from_request(ctx.data)
         )
-        if isinstance(role, Role) and (
-            signer_risks(role) or not role.allowed_user_key_lengths.keys() <= set(keys.KEY_TYPES)
-        ):
-            (await view.feature_level()).require(FeatureLevel.V0_4, "ssh-rsa or an unknown key type in an SSH role")
         if isinstance(role, Role) and role.issuer_ref:
-            (await view.feature_level()).require(FeatureLevel.V0_7, "issuer_ref in an SSH role")
             await authorities.load_issuer(view, role.issuer_ref)
         warnings = insecure.accept(_risks(role))
         _ROLES.save(ctx, view, role)

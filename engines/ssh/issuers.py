@@ -7,7 +7,6 @@ import msgspec
 
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     Operation,
     OperationSpec,
@@ -73,7 +72,6 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _import(ctx: HandlerContext, view: StorageView) -> Response:
-    await _require_level(view)
     name = ctx.fields.get("issuer_name") or ctx.data.get("issuer_name") or ""
     authority = await default_ca.from_request(ctx, view)
     existing = await authorities.find_issuer(view, authority.id)
@@ -83,7 +81,7 @@ async def _import(ctx: HandlerContext, view: StorageView) -> Response:
     authority = existing or await _with_name(view, authority, name)
     if ctx.data["set_default"]:
         await _make_default(ctx, view, authority)
-    elif count == 0 and await view.feature_level() >= FeatureLevel.V0_8:
+    elif count == 0:
         await authorities.store_as_provisional_default(view, authority, ctx.now)
     else:
         await authorities.store(view, authority)
@@ -101,7 +99,6 @@ async def _read_public_key(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _update(ctx: HandlerContext, view: StorageView) -> Response:
-    await _require_level(view)
     before = await _existing(ctx, view)
     after = await _with_name(view, before, ctx.data["issuer_name"])
     if ctx.data["enabled"] is not None:
@@ -127,7 +124,6 @@ async def _read_default(ctx: HandlerContext, view: StorageView) -> Response:  # 
 
 
 async def _write_default(ctx: HandlerContext, view: StorageView) -> Response:
-    await _require_level(view)
     authority = await authorities.load_issuer(view, ctx.data[DEFAULT], field=DEFAULT)
     await _make_default(ctx, view, authority)
     return Response(data={DEFAULT: authority.id})
@@ -137,10 +133,6 @@ async def _make_default(ctx: HandlerContext, view: StorageView, authority: Autho
     if await authorities.has_chosen_default(view):
         await ctx.authorize(_DELETE, {}, advice="replacing the default issuer counts as deleting config/ca")
     await authorities.store_as_default(view, authority, ctx.now)
-
-
-async def _require_level(view: StorageView) -> None:
-    (await view.feature_level()).require(FeatureLevel.V0_7, "changing SSH issuers")
 
 
 async def _existing(ctx: HandlerContext, view: StorageView) -> Authority:

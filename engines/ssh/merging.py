@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Origin, Step
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.ssh import authorities
@@ -91,9 +90,7 @@ def _propose_issuer(merge: Merge, other: Authority) -> bool:
 
 
 async def _adopt(merge: Merge, other: Authority, *, as_default: bool) -> None:
-    if not as_default and await merge.serving.feature_level() < FeatureLevel.V0_7:
-        merge.propose(Step.MANUAL, "each history has its own key, and a second issuer needs feature level 6")
-    elif _propose_issuer(merge, other):
+    if _propose_issuer(merge, other):
         if other.name and await authorities.find_issuer(merge.serving, other.name):
             other = msgspec.structs.replace(other, name=msgspec.UNSET)
         if merge.context.after_restore:

@@ -3,7 +3,6 @@
 import msgspec
 
 from holdfast.core.plugin import (
-    FeatureLevel,
     HandlerContext,
     IfEmpty,
     Operation,
@@ -55,8 +54,6 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
-    # An older leader would delete a role without removing it from the list.
-    (await view.feature_level()).require(FeatureLevel.V0_3, "config/zeroaddress")
     listed = await load_roles(view)
     for name in ctx.data["roles"]:
         if not await _role_exists(view, name):

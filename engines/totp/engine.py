@@ -14,7 +14,6 @@ from holdfast.core.plugin import (
     MALFORMED,
     Boolean,
     Duration,
-    FeatureLevel,
     HandlerContext,
     Integer,
     Operation,
@@ -118,12 +117,10 @@ class TotpEngine:
         """Generate or import a key, replacing any key with the same name."""
         data = ctx.data
         enabled = msgspec.UNSET if data["enabled"] is None else data["enabled"]
-        if enabled is not msgspec.UNSET:
-            (await view.feature_level()).require(FeatureLevel.V0_7, "Enabling or disabling a TOTP key")
-            if not (data["generate"] or data["url"] or data["key"]):
-                stored = await _KEYS.load(ctx, view)
-                _KEYS.save(ctx, view, msgspec.structs.replace(stored, enabled=enabled, validate_only=msgspec.UNSET))
-                return Response()
+        if enabled is not msgspec.UNSET and not (data["generate"] or data["url"] or data["key"]):
+            stored = await _KEYS.load(ctx, view)
+            _KEYS.save(ctx, view, msgspec.structs.replace(stored, enabled=enabled, validate_only=msgspec.UNSET))
+            return Response()
         if data["generate"]:
             if data["url"] or data["key"]:
                 raise InvalidArgument("generate cannot be combined with key or url", field="key")

@@ -8,7 +8,6 @@ import msgspec
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -396,16 +395,8 @@ async def _write_alphabet(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-async def _is_forced(ctx: HandlerContext, view: StorageView) -> bool:
-    """Return whether a write skips the safeguards. Raises FailedPrecondition while a node may lack the parameter."""
-    if not ctx.data.get("force"):
-        return False
-    (await view.feature_level()).require(FeatureLevel.V0_7, "Forcing a template")
-    return True
-
-
 async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
-    is_forced = await _is_forced(ctx, view)
+    is_forced = bool(ctx.data.get("force"))
     _check_name(ctx.fields["name"])
     before, sent = await find(view, ctx.path, Template), _provided_parameters(ctx)
     if before is None and not sent.get("pattern"):
@@ -424,11 +415,9 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Response:
-    is_forced = await _is_forced(ctx, view)
+    is_forced = bool(ctx.data.get("force"))
     name, sent = ctx.fields["name"], _provided_parameters(ctx)
     _check_name(name)
-    if "decode_only" in sent:
-        (await view.feature_level()).require(FeatureLevel.V0_7, "Setting decode_only")
     path = f"transformation/{name}"
     before = await find(view, path, Transformation)
     kind = sent.get("type") or (before.type if before else "")

@@ -61,7 +61,7 @@ class Transformation(msgspec.Struct, frozen=True, kw_only=True):
     convergent: bool = False
     max_ttl: int = 0
     created: datetime | msgspec.UnsetType = msgspec.UNSET
-    """Tells keys with one name apart after a failover. It is stored from feature level 6, like `decode_only`."""
+    """Tells keys with one name apart after a failover."""
     decode_only: bool | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -89,7 +89,7 @@ class History(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     key_hash: bytes
-    """Identifies the key, because 0.6.0 leaves this record behind when it deletes a transformation."""
+    """Identifies the key, because old data can have this record of a deleted transformation."""
     encodings: tuple[Encoding, ...]
 
 

@@ -2,7 +2,7 @@
 
 Automatic rotation in releases 0.2.0 to 0.6.0 gave such pairs to the keys of one mount. Other mounts are not compared,
 so that a report reveals nothing about them. Nothing is indexed: a restored snapshot or backup can bring duplicates back
-at any time, and an earlier release would not maintain the index.
+at any time.
 """
 
 import asyncio

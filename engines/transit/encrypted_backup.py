@@ -60,6 +60,6 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     await ctx.authorize(effects.RESTORE, {"name": backup.name})
     if await store.find(view, backup.name) is not None:
         raise AlreadyExists("a key with this name already exists: delete and purge it first")
-    await check_restorable(view, backup.key)
+    check_restorable(backup.key)
     await store.reinstate(view, backup.name, backup.key, backup.secrets)
     return Response(data=await describe_with_rules(view, backup.name, backup.key, backup.key.latest))

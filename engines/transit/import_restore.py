@@ -130,7 +130,7 @@ async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
         imported=True,
         **rotation,
     )
-    await check_restorable(view, key)
+    check_restorable(key)
     await store.save(view, name, None, key, {1: secret})
     return Response()
 
@@ -163,7 +163,7 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
         changed = msgspec.structs.replace(key, versions=versions)
     else:
         changed = key.with_version(version, imported=True)
-    await check_restorable(view, changed)
+    check_restorable(changed)
     await store.save(view, name, key, changed, {number or changed.latest: secret})
     return Response()
 
@@ -267,7 +267,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         )
     if before is not None:
         await check_may_destroy(ctx, view, name)
-    await check_restorable(view, key)
+    check_restorable(key)
     key = msgspec.structs.replace(key, restored=BackupEvent(ctx.now, key.latest))
     await store.save(view, name, before, key, secrets)
     return Response()

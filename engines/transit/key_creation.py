@@ -6,8 +6,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from holdfast.core.plugin import FeatureLevel, Generate, StorageView
-from holdfast.core.plugin.helpers import compatibility
+from holdfast.core.plugin import Generate, StorageView
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, Family, KeyType, new_secret, public_key_bytes
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
@@ -58,7 +57,7 @@ async def create_key(
         convergent=convergent,
         **settings,
     )
-    key = msgspec.structs.replace(key, versions={1: await with_separate_cbc(view, key, version)})
+    key = msgspec.structs.replace(key, versions={1: with_separate_cbc(key, version)})
     await store.save(view, name, None, key, {1: secret})
     return key
 
@@ -68,30 +67,22 @@ def new_id(context: KeyContext) -> str:
     return context.random_bytes(_ID_BYTES).hex()
 
 
-async def with_separate_cbc(view: StorageView, key: Key, version: Version) -> Version:
+def with_separate_cbc(key: Key, version: Version) -> Version:
     """Return a newly generated AES key version, marked to use a separate key for AES-CBC where that is possible.
 
     Derived keys are not marked. Neither are exportable keys, because other software must be able to decrypt CBC
-    ciphertexts with the exported key. No key is marked while the feature level permits 0.2.0 nodes, which do not know
-    the separate key.
+    ciphertexts with the exported key.
     """
     if not key.type.startswith("aes") or key.derived or key.exportable:
         return version
-    return msgspec.structs.replace(
-        version, separate_cbc=compatibility.reads_separate_cbc_keys(await view.feature_level())
-    )
+    return msgspec.structs.replace(version, separate_cbc=True)
 
 
-async def check_restorable(view: StorageView, key: Key) -> None:
-    """Reject a restored or imported key that is unsafe, or that an older node of this cluster would misread."""
-    if key.kind.family is Family.ED25519 and not all(version.has_private for version in key.versions.values()):
-        if key.derived:
-            raise InvalidArgument("key derivation needs the private key: import that instead", field="public_key")
-        (await view.feature_level()).require(FeatureLevel.V0_7, "An Ed25519 key without its private key")
-    if key.counter_kdf:
-        (await view.feature_level()).require(FeatureLevel.V0_7, "A key that is derived in counter mode")
-    if any(version.separate_cbc for version in key.versions.values()):
-        (await view.feature_level()).require(FeatureLevel.V0_3, "Restoring a key that has a separate AES-CBC key")
+def check_restorable(key: Key) -> None:
+    """Raise InvalidArgument for a restored or imported key that cannot be used safely."""
+    lacks_private_key = not all(version.has_private for version in key.versions.values())
+    if key.kind.family is Family.ED25519 and key.derived and lacks_private_key:
+        raise InvalidArgument("key derivation needs the private key: import that instead", field="public_key")
 
 
 async def generate_version(

@@ -8,7 +8,6 @@ import structlog
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, Subject
-from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.backfill import backfill
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
 from holdfast.core.plugin.helpers.due_index import read_error
@@ -38,7 +37,7 @@ async def rotate(context: KeyContext, view: StorageView, name: str, key: Key) ->
     if key.in_hsm:
         raise FailedPrecondition("this key is in an HSM: create its next version at keys/<name>/rotate")
     version, secret = await generate_version(context, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
-    rotated = key.with_version(await with_separate_cbc(view, key, version))
+    rotated = key.with_version(with_separate_cbc(key, version))
     await store.save(view, name, key, rotated, {rotated.latest: secret})
     return rotated
 
@@ -118,7 +117,7 @@ def _due(key: Key | None, now: datetime) -> datetime | None:
 
 async def _review_schedules(view: StorageView) -> bool:
     """Have each key's entry corrected once, because an earlier release may have scheduled it after its expiry."""
-    if not compatibility.rotates_before_expiry(await view.feature_level()) or not await view.list(store.DUE, limit=1):
+    if not await view.list(store.DUE, limit=1):
         return False
     return await backfill(view, store.KEYS, "due-backfill", lambda name: view.put(f"{store.DUE}/0/{name}", b""))
 

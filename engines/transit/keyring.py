@@ -30,7 +30,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     chain: the certificate chain in DER, leaf first.
     attributes: usage restrictions; None if there are none.
     hsm: the HSM object id (`hsm.py`); b"" if the material is in storage.
-    separate_cbc: whether AES-CBC uses a key derived from the material (`ciphers.cbc_key`). Needs feature level 2.
+    separate_cbc: whether AES-CBC uses a key derived from the material (`ciphers.cbc_key`).
     """
 
     created: datetime
@@ -68,13 +68,13 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     type: the type of the latest version; older versions of an RSA key may have other sizes.
     min_encryption: the oldest version that a request may select for encryption; 0 for no minimum.
     key_size: the size in bytes, for type hmac.
-    counter_kdf: whether a derived key uses Vault's counter mode instead of HKDF. Needs feature level 6.
+    counter_kdf: whether a derived key uses Vault's counter mode instead of HKDF.
     auto_rotate_s: the automatic rotation period; 0 disables automatic rotation.
     version_ttl_s: the TTL of new versions; 0 if they do not expire.
     rotation_policy: how an Azure client expressed those two, and when it wants a notice (`rotation_periods`).
     from_vault_api: marks a key from Vault's API, so that `obeys_deletion_allowed` stays true even after all its
         versions have been given attributes.
-    duplicates_dismissed_through: the newest version that `duplicates.py` does not report. Needs feature level 6.
+    duplicates_dismissed_through: the newest version that `duplicates.py` does not report.
     """
 
     format: int = 1

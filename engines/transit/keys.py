@@ -3,7 +3,7 @@
 import base64
 from typing import Any
 
-from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.times import rfc3339
@@ -149,8 +149,6 @@ async def configure(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.load(view, name)
     misspelt = ctx.data[_TERRAFORM_ALIAS]
     changes = ctx.data if misspelt is None else {**ctx.data, "min_encryption_version": misspelt}
-    if changes["duplicates_dismissed_through"]:
-        (await view.feature_level()).require(FeatureLevel.V0_7, "Dismissing duplicates")
     changed = key.with_config(changes)
     await store.save(view, name, key, changed, {})
     return await _key_response(view, name, changed)

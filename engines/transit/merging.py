@@ -142,7 +142,7 @@ async def _adopt_key(merge: Merge, other: _Stored) -> None:
     detail = f"the key was created{_describe_renewal(merge, key)}"
     if not merge.propose_addition(*_list_origins(merge, key), detail=detail):
         return
-    await check_restorable(merge.serving, key)
+    check_restorable(key)
     secrets = await _take_material(merge, key, key.versions)
     if (await rules(merge.serving)).azure_vault:
         key = replace(key, exportable=False, allow_plaintext_backup=False)
@@ -380,7 +380,7 @@ async def _recover(merge: Merge, serving: Key, other: Key, numbers: Collection[i
         from_vault_api=serving.obeys_deletion_allowed or other.obeys_deletion_allowed,
     )
     key = _with_minimum(key, min(max(serving.min_decryption, oldest), key.latest))
-    await check_restorable(merge.serving, key)
+    check_restorable(key)
     await store.reinstate(merge.serving, merge.context.new_name, _disabled(key), secrets)
 
 
@@ -430,7 +430,7 @@ async def _with_fresh_version(merge: Merge, key: Key, adopted: Collection[int], 
     if _can_generate(key) and _usable(key):
         convergent = CONVERGENT if key.convergent else 0
         fresh, secrets[key.latest + 1] = await generate_version(merge.context, key.kind, key.key_size, convergent)
-        key = key.with_version(await with_separate_cbc(merge.serving, key, fresh))
+        key = key.with_version(with_separate_cbc(key, fresh))
     return replace(key, versions=key.versions | expired)
 
 

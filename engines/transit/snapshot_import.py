@@ -29,7 +29,7 @@ async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Store a key, or add versions to it. Its settings are those that were sent with its latest version."""
     name, restore_info = ctx.fields["name"], ctx.data["restore_info"]
     _, key, secrets = await ctx.compute(decode_backup, ctx.data["backup"], new_id(ctx))
-    await check_restorable(view, key)
+    check_restorable(key)
     if restore_info is not None:
         key = msgspec.structs.replace(key, restored=BackupEvent(**restore_info))
     before = await store.find(view, name)

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.internal.merging import MAY_BE_REMOVED, Merge, Origin
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.kv import records
@@ -88,11 +87,10 @@ class SecretHistories:
         """Return the origin of the other history's secret. An unversioned one has no creation time."""
         other = self.other
         assert other is not None
-        logs_erasures = compatibility.logs_erasures(await self.merge.serving.feature_level())
         return Origin(
             META + self.merge.name,
             (other.arrived or other.created) if other.id else None,
-            is_never_removed=logs_erasures and not await self._may_be_erased(),
+            is_never_removed=not await self._may_be_erased(),
         )
 
     async def _may_be_erased(self) -> bool:

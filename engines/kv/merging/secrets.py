@@ -25,6 +25,7 @@ from holdfast.engines.kv.resource_policy import load_policy
 from holdfast.engines.kv.restore.erasures import bucket_path, copy_erasure
 from holdfast.engines.kv.rotation.state import FOLDER, Rotation, delete_rotation, save_rotation
 from holdfast.engines.kv.secret import MountSettings, Secret
+from holdfast.engines.kv.timeline import with_move
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
@@ -231,7 +232,7 @@ async def _store(histories: SecretHistories, outcome: Outcome, settings: MountSe
         save_rotation(view, after.id, rotation, outcome.rotation)
     if after is not histories.other:
         after = replace(after, changed=now)
-    after = await records.with_timeline(view, before, after, now, arrives_late=True)
+    after = with_move(before, after, now, arrives_late=True)
     await records.put_metadata(view, merge.name, before, after)
 
 

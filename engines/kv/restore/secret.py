@@ -4,8 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.plugin import HandlerContext, Operation, StorageView
-from holdfast.core.plugin.helpers import compatibility
+from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, StorageView
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.delegation import Delegate
 from holdfast.engines.kv.bulk import (
@@ -73,15 +72,18 @@ def _cannot_restore(reason: str, message: str) -> FailedPrecondition:
     return FailedPrecondition(message, details={_REASON: reason})
 
 
+def _logs_erasures(snapshot_level: FeatureLevel) -> bool:
+    """Return whether the cluster that took a snapshot recorded which versions were destroyed or purged."""
+    return snapshot_level >= FeatureLevel.V0_3
+
+
 def _may_be_replaced_unlogged(value: _Value) -> bool:
     """Return whether a newer secret can have replaced a snapshot's value without an entry in the log of erasures.
 
     Older releases keep no log, and overwriting a KV version 1 secret is not logged.
     """
     assert value.source is not None
-    return value.number != NO_VALUE and (
-        not compatibility.logs_erasures(value.source.snapshot.feature_level) or not value.secret.id
-    )
+    return value.number != NO_VALUE and (not _logs_erasures(value.source.snapshot.feature_level) or not value.secret.id)
 
 
 def _is_same_version(today: Secret, other: Secret, number: int) -> bool:
@@ -212,7 +214,7 @@ class SecretRestore:
         """Return whether a value in a snapshot was, or may have been, destroyed or purged afterwards."""
         assert value.source is not None
         snapshot, earlier = value.source.snapshot, value.source.mount.entry
-        if not compatibility.logs_erasures(snapshot.feature_level):
+        if not _logs_erasures(snapshot.feature_level):
             return True
         if snapshot.is_foreign:  # this cluster lacks the logs of the other cluster's local and filtered mounts
             return True

@@ -22,13 +22,14 @@ from holdfast.engines.kv.rotation.state import FOLDER, Rotation, save_rotation, 
 from holdfast.engines.kv.rotation.transit_keys import digest_of
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import PENDING
+from holdfast.engines.kv.timeline import with_move
 from holdfast.engines.kv.transit_encryption import KEY_ERRORS, transit_decrypt
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 
 class RotationWithValues(Rotation, frozen=True, kw_only=True):
-    """A rotation as a restore's finding holds it. Older releases read it as a `Rotation`."""
+    """A rotation as a restore's finding holds it."""
 
     metadata: bytes = b""
     policy: bytes | None = None
@@ -146,7 +147,7 @@ async def _write_version(
         ctx.now, settings, name=name, form=version.form, attributes=version.attributes
     )
     after = with_actors(after.with_version_key(after.newest, version.key), ROTATION, {after.newest: ROTATION}, {})
-    await records.put_metadata(view, path, before, await records.with_timeline(view, before, after, ctx.now))
+    await records.put_metadata(view, path, before, with_move(before, after, ctx.now))
     view.put(records.version_data_key(after, after.newest), data)
     await records.prune(view, path, secret, dropped, settings, ctx.now)
 

@@ -36,7 +36,6 @@ from holdfast.engines.kv.records import (
     put_metadata,
     read_settings,
     version_data_key,
-    with_timeline,
 )
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
 from holdfast.engines.kv.rotation.databases import (
@@ -61,7 +60,7 @@ from holdfast.engines.kv.rotation.state import (
 from holdfast.engines.kv.rotation.transit_keys import check_current_key, digest_of
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING, PREVIOUS
-from holdfast.engines.kv.timeline import is_superseded, last_made_current
+from holdfast.engines.kv.timeline import is_superseded, last_made_current, with_move
 from holdfast.engines.kv.transit_encryption import transit_decrypt, transit_encrypt
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
 from holdfast.engines.kv.versions import Attributes
@@ -403,7 +402,7 @@ class _RotationStep:
         )
 
     async def _store(self, before: Secret, after: Secret) -> None:
-        after = await with_timeline(self._view, before, after, self._context.now)
+        after = with_move(before, after, self._context.now)
         await put_metadata(self._view, self._rotation.path, before, after)
 
 

@@ -73,7 +73,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
 
     path: the secret's path.
     known_as: the secret's identifier that is sent to the rotator. An ARN is rebuilt for the sending cluster.
-    requester: who last configured the rotation. Older releases drop it, and transit keys then cannot be used.
+    requester: who last configured the rotation. Old records lack it, and transit keys then cannot be used.
     rotator_digest: the rotator's settings that the requester accepted (`transit_keys.digest_of`).
     rotator: the rotator's name or ARN, as requested.
     after_days, schedule, window_hours: the schedule, as requested. It applies only if `enabled` is set.

@@ -10,7 +10,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.common.unpadded_base64 import encode_unpadded
-from holdfast.core.plugin import Caller, FeatureLevel, StorageView
+from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
@@ -56,11 +56,9 @@ async def new_order(request: AcmeRequest) -> AcmeResponse:
     not_after = _validate_not_after(request, payload.get("notAfter"))
     accounts.record_account_use(request)
     expires, authorizations = request.now + ORDER_TTL_S, []
-    # An older release would validate it as http-01.
-    by_tls = _BY_TLS if await request.view.feature_level() >= FeatureLevel.V0_5 else ()
     for kind, value in identifiers:
         wildcard = value.startswith("*.")
-        challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS, *by_tls)
+        challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS, *_BY_TLS)
         authorization = Authorization(
             account=request.account_id,
             kind=kind,

@@ -9,7 +9,6 @@ from cryptography import x509
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -29,7 +28,7 @@ from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import encoding_levels, keys, records
+from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.issuance import csr_parameters, name_constraints
 from holdfast.engines.pki.issuance import name_validation as names
@@ -302,7 +301,6 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         plan = msgspec.structs.replace(plan, names=_names({**data, "common_name": ""}))
         certificate = await signer.sign(certificates.sign, plan, authority)
         name_constraints.check(certificate, issuer, ctx.now)
-    await encoding_levels.check_issuer(view, certificate)
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     body = format_certificate(data, certificate, issuer, None)
     encode = forms.to_base64 if data["format"] == "der" else forms.pem
@@ -402,7 +400,6 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, Key]:
         managed = Key.from_managed(await resolve_managed_key(ctx, view))
         return await issuer_endpoints.add_managed_key(ctx, view, managed, data["key_name"]), managed
     if names_managed_key(ctx):  # Vault ignores it, and stores a key that was meant to stay in the HSM
-        (await view.feature_level()).require(FeatureLevel.V0_9, "a managed key")
         raise InvalidArgument(
             "a managed key needs a path that ends in kms. Once the mount has it, key_ref names it like any other key",
             field="managed_key_name" if data["managed_key_name"] else "managed_key_id",

@@ -10,7 +10,6 @@ from cryptography import x509
 
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     Field,
     HandlerContext,
     IfEmpty,
@@ -26,7 +25,7 @@ from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
-from holdfast.engines.pki import effects, encoding_levels, keys, records
+from holdfast.engines.pki import effects, keys, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance.issuance_steps import URLS, check_templates
 from holdfast.engines.pki.issuers import hierarchy, reconciliation
@@ -190,7 +189,6 @@ async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
             continue
         certificate = forms.read_certificate_der(block, field)
         check_is_ca(parse_certificate(certificate), field)
-        await encoding_levels.check_issuer(view, certificate)
         issuer_ids.append(await _store(ctx, view, certificate, ""))
     if not issuer_ids and not key_ids:
         raise InvalidArgument(f"{field} contains neither a certificate nor a private key", field=field)
@@ -269,12 +267,10 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         entry = msgspec.structs.replace(index.issuers[issuer_id], name=data["issuer_name"])
         _update_index(view, index, issuers={**index.issuers, issuer_id: entry})
     changes: dict[str, Any] = {}
-    if data["leaf_not_after_behavior"] == ALWAYS_ERR:
-        (await view.feature_level()).require(FeatureLevel.V0_3, f"leaf_not_after_behavior={ALWAYS_ERR}")
     if data["leaf_not_after_behavior"]:
         changes["beyond"] = data["leaf_not_after_behavior"]
     if data["revocation_signature_algorithm"] is not None:
-        changes["revocation_algorithm"] = await resolve_algorithm(view, issuer, data["revocation_signature_algorithm"])
+        changes["revocation_algorithm"] = resolve_algorithm(issuer, data["revocation_signature_algorithm"])
     if data["usage"] is not None:
         changes["usage"] = tuple(sorted({*data["usage"], "read-only"}))
     if data["manual_chain"] is not None:
@@ -309,7 +305,7 @@ def _url_warnings(urls: Urls | None) -> tuple[str, ...]:
     return () if urls is None or urls.templating else check_templates(urls, _TEMPLATING)
 
 
-async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
+def resolve_algorithm(issuer: Issuer, requested: str) -> str:
     """Return the canonical name of a signature algorithm. Raise InvalidArgument unless the issuer's key supports it."""
     if not requested:
         return ""
@@ -320,7 +316,6 @@ async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -
             f"for this issuer's key, revocation_signature_algorithm must be one of {', '.join(supported.values())}",
             field="revocation_signature_algorithm",
         )
-    (await view.feature_level()).require(FeatureLevel.V0_3, "revocation_signature_algorithm")
     return supported[requested.lower()]
 
 
@@ -390,8 +385,6 @@ async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
 async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Rename, enable or disable a key. With `enabled`, an omitted name stays."""
     enabled = ctx.data["enabled"]
-    if enabled is not None:
-        (await view.feature_level()).require(FeatureLevel.V0_7, "Enabling or disabling a PKI key")
     index = await records.load_index(view)
     key_id = _require_id(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
     await effects.authorize_key(ctx, effects.RENAME_KEY, index, key_id)

@@ -107,8 +107,7 @@ async def run_step(context: PeriodicContext, view: StorageView) -> bool:
 async def _review_page(context: PeriodicContext, view: StorageView, issuers: Mapping[str, Issuer]) -> bool:
     authorities = sorted({issuer.authority for issuer in issuers.values()})
     unassigned_count = (await ledger.load_summary(view, ledger.UNASSIGNED)).count
-    level = int(await view.feature_level())  # until it is raised, an earlier release may revoke too
-    inputs = hashlib.sha256(msgspec.msgpack.encode((authorities, unassigned_count, level))).digest()
+    inputs = hashlib.sha256(msgspec.msgpack.encode((authorities, unassigned_count))).digest()
     review = await records.find(view, _REVIEW, Review)
     if review is None or review.inputs != inputs:
         review = Review(inputs=inputs)

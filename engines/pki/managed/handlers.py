@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.common.padded_base64 import decode_padded
-from holdfast.core.plugin import FeatureLevel, HandlerContext, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
@@ -17,7 +17,7 @@ from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, p
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import encoding_levels, keys
+from holdfast.engines.pki import keys
 from holdfast.engines.pki.effects import authorize_key_use
 from holdfast.engines.pki.managed import hsm_keys, store, withheld_keys
 from holdfast.engines.pki.managed.derived_policy import derive_parameters, policy_to_update
@@ -83,7 +83,6 @@ async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -
     """Import a certificate and its private key as a new version."""
     name, before = ctx.fields["name"], await store.load_for_create(ctx, view)
     private, certificates = await _parse_bundle(ctx)
-    await encoding_levels.check_managed(view, certificates[0])
     derived = derive_parameters(parse_certificate(certificates[0]))
     parameters = {**ctx.data, **{field: ctx.data[field] or value for field, value in derived.items()}}
     parameters["key_bits"] = derived["key_bits"]
@@ -112,7 +111,6 @@ async def merge(ctx: HandlerContext, view: StorageView) -> Response:
     leaf = next((cert for cert in certificates if _public_key_of(cert) == public), None)
     if leaf is None:
         raise InvalidArgument("none of the certificates matches the key of the pending version", field="certificates")
-    await encoding_levels.check_managed(view, leaf)
     chain = tuple(cert for cert in certificates if cert is not leaf)
     version = version_of(ctx, leaf, chain, ctx.data["tags"] or pending.tags)
     enabled = pending.enabled and ctx.data["enabled"] is not False
@@ -138,8 +136,6 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
     """Update a version's enabled flag and tags, or make its key non-exportable."""
-    if ctx.data["exportable"] is not None:
-        (await view.feature_level()).require(FeatureLevel.V0_7, "setting exportable on a certificate version")
     name = ctx.fields["name"]
     before = await store.load(ctx, view)
     changes = {field: ctx.data[field] for field in ("enabled", "tags") if ctx.data[field] is not None}

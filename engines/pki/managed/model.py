@@ -1,9 +1,9 @@
 """The stored records of managed certificates. No I/O.
 
 managed/<name>             a certificate and its latest version (`ManagedCertificate`)
-managed-versions/<id>/<n>  an earlier version (`EarlierVersion`), from feature level 5
+managed-versions/<id>/<n>  an earlier version (`EarlierVersion`)
 managed-keys/<id>/<n>      the private key of version n; 0 is the pending version
-managed-withheld/<id>      the keys that were made non-exportable later (`withheld_keys.py`), from feature level 6
+managed-withheld/<id>      the keys that were made non-exportable later (`withheld_keys.py`)
 managed-moving/<name>      marks a certificate whose record may still hold earlier versions
 managed-backfill           the progress of marking all existing certificates so
 managed-purged/<id>        marks a purged certificate whose versions and keys are still being deleted
@@ -139,7 +139,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
 
     id: identifies the certificate in the storage paths of its keys.
     role: the role that the policy's author was authorized for; no other role signs. Empty if no role signs, and in
-        records written by 0.2.0, which ignores and drops this field (see `policy_issuance.sign_with_role`).
+        records written by 0.2.0 (see `policy_issuance.sign_with_role`).
     latest: the versions are numbered from 1 to this; 0 while the first is pending.
     versions: the latest version, and those that `store` has not moved to their own records. They override a copy there.
     moved_hsm_keys: the HSM keys of the versions that were moved.

@@ -4,7 +4,7 @@ import base64
 
 import msgspec
 
-from holdfast.core.plugin import MALFORMED, Base64, FeatureLevel, HandlerContext, Response, StorageView
+from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     BACKUP_BYTES_MAX,
     check_may_create,
@@ -44,8 +44,6 @@ class _Backup(msgspec.Struct, frozen=True, kw_only=True):
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete a certificate."""
     name, before, retention = ctx.fields["name"], await store.load(ctx, view), await rules(view)
-    if not before.versions:
-        (await view.feature_level()).require(FeatureLevel.V0_6, "deleting a pending certificate instead of its request")
     deleted = msgspec.structs.replace(
         before, deleted=ctx.now, purged=retention.purged(ctx.now), protected=retention.purge_protection
     )

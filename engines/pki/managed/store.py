@@ -6,7 +6,7 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
-from holdfast.core.plugin.helpers import compatibility, version_ids
+from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.internal.inventory import StoredObjects
@@ -84,7 +84,7 @@ async def save(
 ) -> ManagedCertificate:
     """Store a changed certificate, reschedule its renewal or purge, and return it as stored."""
     after = (await withheld_keys.load(view, after)).restrict_all(after)
-    if page := await _movable_versions(view, after):
+    if page := _movable_versions(after):
         if len(page) == len(after.versions) - 1:
             await _copy_versions(view, after, page)
             after = _without_versions(after, page)
@@ -100,16 +100,14 @@ async def move_versions(view: StorageView, name: str, managed: ManagedCertificat
 
     One step copies a page and the next removes it from the certificate's record, which may fill a batch by itself.
     """
-    page = await _movable_versions(view, managed)
+    page = _movable_versions(managed)
     if page and not await _copy_versions(view, managed, page):
         records.save(view, f"{FOLDER}/{name}", _without_versions(managed, page))
     return bool(page)
 
 
-async def _movable_versions(view: StorageView, managed: ManagedCertificate) -> dict[int, Version]:
+def _movable_versions(managed: ManagedCertificate) -> dict[int, Version]:
     page: dict[int, Version] = {}
-    if not compatibility.separates_certificate_versions(await view.feature_level()):
-        return page
     size = 0
     for number in sorted(managed.versions.keys() - {managed.latest})[:PAGE]:
         page[number] = managed.versions[number].pinned(managed.policy)
@@ -187,14 +185,12 @@ def drop_pending(view: StorageView, managed: ManagedCertificate) -> ManagedCerti
 async def remove(view: StorageView, name: str, managed: ManagedCertificate) -> None:
     """Permanently delete a certificate. If it has many versions, they and their keys follow in the background."""
     view.delete(f"{FOLDER}/{name}")
-    is_separated = compatibility.separates_certificate_versions(await view.feature_level())
-    if is_separated and managed.latest > PAGE:
+    if managed.latest > PAGE:
         view.put(f"{PURGED}/{managed.id}", b"")
     else:
         for number in (0, *managed.numbers):
             view.delete(f"{KEYS}/{managed.id}/{number}")
-            if is_separated:
-                view.delete(_version_path(managed, number))
+            view.delete(_version_path(managed, number))
     discard_pending_hsm_key(view, managed)
     for key_id in sorted(managed.hsm_keys.difference(managed.borrowed_hsm_keys)):  # another may have the same label
         mark_for_destruction(view, f"{label_of(managed.id)}:{key_id.hex()}")

@@ -1,7 +1,6 @@
 """The periodic task that moves earlier versions to their own records, and deletes those of purged certificates."""
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.backfill import backfill
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -10,8 +9,6 @@ from holdfast.engines.pki.managed import store
 
 async def run_upkeep_step(context: PeriodicContext, view: StorageView) -> bool:
     """Handle one page of versions, and return whether there was work."""
-    if not compatibility.separates_certificate_versions(await view.feature_level()):
-        return False
     for folder, work in ((store.PURGED, _delete_page), (store.MOVING, _move_page)):
         async for name in scan(view, folder):
             if await context.attempt(f"{folder}/{name}", work, view, name):

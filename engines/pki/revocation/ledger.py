@@ -3,7 +3,7 @@
 A certificate's identity is its CA (`hierarchy.Facts.authority`) and its serial number. `publish` is the only writer of
 a revocation. It updates the certificate's record, which OCSP reads, and one last page, so neither grows in cost.
 
-A shard is a summary and its pages. A CA's first shard has the CA's name. From feature level 6, a CA with many
+A shard is a summary and its pages. A CA's first shard has the CA's name. A CA with many
 revocations has further shards, so that concurrent revocations write different records and can share a commit.
 """
 
@@ -14,7 +14,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.common.clock import is_ahead
-from holdfast.core.plugin import FeatureLevel, StorageView
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.names import paced
@@ -143,16 +143,11 @@ async def find(view: StorageView, authority: str, serial: int) -> Certificate | 
 
 
 async def publish(view: StorageView, record: Certificate, now: datetime) -> Certificate:
-    """Put a revoked certificate on its CA's CRL, and return its record. An earlier revocation stays as it is.
-
-    Below feature level 6, raise FailedPrecondition without writing if another CA's certificate has the serial number.
-    """
+    """Put a revoked certificate on its CA's CRL, and return its record. An earlier revocation stays as it is."""
     serial = serial_of(record)
     known = await find(view, record.authority, serial)
     if known is not None and known.revoked:
         return msgspec.structs.replace(record, revoked=known.revoked, reason=known.reason)
-    if record.reason and await view.feature_level() < FeatureLevel.V0_7:
-        record = msgspec.structs.replace(record, reason=0)
     await _store(view, serial, record)
     now_s = int(now.timestamp())
     shard = await _select_shard(view, record, serial, now_s)
@@ -178,7 +173,7 @@ async def _select_shard(view: StorageView, record: Certificate, serial: int, now
     if record.revoked < now_s:  # imports and merges publish many in one transaction
         return record.authority
     further = _further_shards(record.authority, await load_summary(view, record.authority))
-    return further[serial % SHARDS] if further and await view.feature_level() >= FeatureLevel.V0_7 else record.authority
+    return further[serial % SHARDS] if further else record.authority
 
 
 def _further_shards(authority: str, first: Revocations) -> list[str]:
@@ -202,8 +197,6 @@ async def _store(view: StorageView, serial: int, record: Certificate) -> None:
         changed = msgspec.structs.replace(stored, revoked=record.revoked, reason=record.reason, expires=expires)
         records.save(view, f"certs/{name}", changed)
     else:
-        feature = "revoking a certificate whose serial number another CA of the mount has also used"
-        (await view.feature_level()).require(FeatureLevel.V0_7, feature)
         records.save(view, f"same-serial/{name}", SameSerial(certificates=(*await _load_others(view, serial), record)))
 
 

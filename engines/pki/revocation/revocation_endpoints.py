@@ -5,7 +5,7 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.times import rfc3339_of
@@ -55,13 +55,13 @@ async def select_lock(ctx: HandlerContext, view: StorageView) -> str:  # noqa: A
 
 async def revoke(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke a certificate."""
-    reason = await _read_reason(ctx, view)
+    reason = _read_reason(ctx)
     return await _revoke_and_respond(ctx, view, await _find_requested(ctx, view), reason)
 
 
 async def revoke_with_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke a certificate for a caller who presents its private key."""
-    reason = await _read_reason(ctx, view)
+    reason = _read_reason(ctx)
     record = await _find_requested(ctx, view)
     private = keys.read_pem(ctx.data["private_key"], "private_key")
     if keys.public_of(private) != keys.public_der(parse_certificate(record.certificate).public_key()):
@@ -85,7 +85,7 @@ async def _revoke_and_respond(ctx: HandlerContext, view: StorageView, record: Ce
 
 async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke an issuer, so that it issues no more certificates, and add it to its parent's CRL."""
-    reason = await _read_reason(ctx, view)
+    reason = _read_reason(ctx)
     issuer_id, issuer = await records.resolve_issuer(view, ctx.fields["issuer"])
     await authorize_issuer(ctx, REVOKE_ISSUER, await records.load_index(view), issuer_id)
     record = ledger.identify(await records.load_issuers(view), issuer.certificate)
@@ -99,10 +99,8 @@ async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=(await issuer_endpoints.read(ctx, view)).data, warnings=warnings)
 
 
-async def _read_reason(ctx: HandlerContext, view: StorageView) -> int:
-    if code := _REASON_CODES.get(ctx.data["reason"], 0):
-        (await view.feature_level()).require(FeatureLevel.V0_7, "a revocation reason")
-    return code
+def _read_reason(ctx: HandlerContext) -> int:
+    return _REASON_CODES.get(ctx.data["reason"], 0)
 
 
 def _warnings(obstacle: str, *, requested: int, recorded: int) -> tuple[str, ...]:

@@ -10,12 +10,10 @@ import ldap3
 import pytest
 from support.node.attention import attention_paths
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
 
 from holdfast.auth.common import ldap_search
 from holdfast.auth.ldap import LdapMethod
-from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 
 
@@ -234,16 +232,6 @@ async def test_settings_that_cannot_be_enforced_are_rejected(directory: Slapd, s
         await node_with(searching(directory, **settings))
 
 
-@pytest.mark.vault_mode(False)
-async def test_settings_that_older_nodes_would_ignore_need_the_feature_level(directory: Slapd) -> None:
-    node = await CoreNode(methods=[LdapMethod()]).bootstrap()
-    await set_level(node, FeatureLevel.V0_2)
-    await node.ask("update", "sys/auth/ldap", {"type": "ldap"})
-    await node.ask("update", "auth/ldap/config", searching(directory, tls_min_version="tls12"))
-    with pytest.raises(FailedPrecondition, match="tls_min_version needs feature level"):
-        await node.ask("update", "auth/ldap/config", {"tls_min_version": "tls13"})
-
-
 async def test_diagnose_reports_a_method_that_cannot_check_accounts_at_renewal(directory: Slapd) -> None:
     async def paths(**settings: str) -> list[str]:
         findings = (await (await node_with(searching(directory, **settings))).ask("read", "sys/diagnostics"))[
@@ -261,9 +249,6 @@ async def test_a_group_name_may_contain_a_slash(directory: Slapd) -> None:
     await node.ask("update", "auth/ldap/users/bob", {"groups": "dev/ops"})
     assert (await node.ask("list", "auth/ldap/groups"))["keys"] == ["dev/ops", "extra", "ops"]
     assert "deploy" in (await login(node, "bob"))["policies"]
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", "auth/ldap/groups/dev/other", {"policies": "deploy"})
 
 
 async def test_case_sensitive_names(directory: Slapd) -> None:

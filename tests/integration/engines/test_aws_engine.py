@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine
-from support.node.feature_levels import set_level
 from support.node.leases import count_lease_records
 from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.aws import POLICY
@@ -18,7 +17,6 @@ from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws import client as cloud
 from holdfast.proto.errors import FailedPrecondition, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow  # test_aws_gcp_ldap_rabbitmq_clients.py covers the commands
 
@@ -185,22 +183,6 @@ async def test_unmount_deletes_the_previous_root_key(aws: MotoServer, root: dict
     new_key = (await node.ask("update", "aws/config/rotate-root"))["access_key"]
     await node.ask("delete", "sys/mounts/aws")
     assert keys(aws, "engine") == [new_key]
-
-
-async def test_unmount_waits_for_a_revoked_user_that_appears_late_below_level_6(
-    aws: MotoServer, root: dict[str, Any]
-) -> None:
-    node = await started(root, web=FULL)
-    await set_level(node, FeatureLevel.V0_6)
-    before = users(aws)
-    await node.ask("read", "aws/creds/web")
-    (user,) = users(aws) - before
-    aws.client("iam").update_user(UserName=user, NewUserName="unpropagated")
-    with pytest.raises(FailedPrecondition, match=f"nothing was removed.*{user}"):
-        await node.ask("delete", "sys/mounts/aws")
-    aws.client("iam").update_user(UserName="unpropagated", NewUserName=user)
-    await node.ask("delete", "sys/mounts/aws")
-    assert users(aws) == before
 
 
 async def test_unstored_access_key_is_deleted(

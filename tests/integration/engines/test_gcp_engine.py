@@ -13,7 +13,6 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key, p
 from support.fakes.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, mounted_node
-from support.node.feature_levels import set_level
 from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.gcp import BINDINGS, ENGINE
 
@@ -22,7 +21,6 @@ from holdfast.engines.gcp import GcpEngine, credential_issuer, provisioning
 from holdfast.engines.gcp import client as google
 from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, PROPAGATION_S
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.loopback_only
 
@@ -225,16 +223,14 @@ async def test_a_cleanup_does_not_revoke_the_roles_of_a_stored_account(cloud: Go
 
 
 @pytest.mark.parametrize("overlapped", ["cleanup", "write"])
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
 async def test_a_cleanup_that_overlaps_with_a_write_leaves_the_roles(
-    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, overlapped: str, level: FeatureLevel
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, overlapped: str
 ) -> None:
     rig, loop, bind = (
         await started(cloud, **{"static-account/app": STATIC}),
         asyncio.get_running_loop(),
         google.GoogleClient.bind,
     )
-    await set_level(rig, level)
     await rig.ask("delete", "gcp/static-account/app")
     rig.jobs.advance(20)
     outer, inner = rig.jobs.run_periodic(), rig.ask("update", "gcp/static-account/app", STATIC)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -9,7 +10,7 @@ from support.fakes.google_cloud import GoogleCloud, google_cloud
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node, restart_node
-from support.node.feature_levels import set_level
+from support.node.legacy_obligations import legacy_obligations
 from support.node.obligations import OBLIGATIONS, listed_objects, work_for
 from support.samples.gcp import BINDINGS, ENGINE
 
@@ -20,7 +21,6 @@ from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.gcp.client import GoogleClient
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 pytestmark = pytest.mark.loopback_only
@@ -72,20 +72,6 @@ async def test_removal_finishes_the_queued_deletions(cloud: GoogleCloud, path: s
         await node.ask("read", "team/gcp/config")
 
 
-@pytest.mark.parametrize("outage", ["/", "/cloudresourcemanager"])
-@pytest.mark.parametrize("path", REMOVALS)
-async def test_mount_stays_during_an_outage_below_level_6(cloud: GoogleCloud, path: str, outage: str) -> None:
-    node = await node_with_accounts(cloud)
-    await set_level(node, FeatureLevel.V0_6)
-    await delete_accounts(node)
-    cloud.outage = outage
-    with pytest.raises(FailedPrecondition, match=r"nothing was removed.*503"):
-        await node.ask("delete", path)
-    cloud.outage = ""
-    await node.ask("delete", path)
-    assert_nothing_is_left(cloud)
-
-
 async def test_abandoned_deletions_are_named(cloud: GoogleCloud) -> None:
     node = await node_with_accounts(cloud)
     await delete_accounts(node)
@@ -102,16 +88,13 @@ async def has_credentials(node: CoreNode) -> bool:
     return any(path.endswith("config/root") for path in await walk(Transaction(node.consensus, node.barrier), "shared"))
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_6, FeatureLevel.V0_7])
+@pytest.mark.parametrize("is_legacy", [True, False])
 @pytest.mark.parametrize("path", REMOVALS)
-async def test_obligations_and_credentials_outlive_the_mount(
-    cloud: GoogleCloud, path: str, level: FeatureLevel
-) -> None:
+async def test_obligations_and_credentials_outlive_the_mount(cloud: GoogleCloud, path: str, is_legacy: bool) -> None:
     node = await node_with_accounts(cloud)
     cloud.outage = "/"
-    await set_level(node, level)
-    await delete_accounts(node)
-    await set_level(node, FeatureLevel.V0_7)
+    with legacy_obligations() if is_legacy else nullcontext():
+        await delete_accounts(node)
     assert APP in str((await node.respond("delete", path)).warnings)
     assert [item["reason"] for item in await attention_items(node)] == ["not_revoked"] * 2
     await node.ask("delete", "sys/namespaces/team")
@@ -233,24 +216,6 @@ async def test_replaced_key_of_a_deleted_roleset_causes_no_wait(cloud: GoogleClo
     cloud.stale_keys = 100  # so that the order of the two deletions does not matter
     await node.ask("delete", MOUNT)
     assert not any("tokens" in email for email in cloud.accounts)
-
-
-async def test_forbidden_resource_blocks_the_removal_only_if_its_account_remains(
-    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    node = await node_with_accounts(cloud)
-    await set_level(node, FeatureLevel.V0_6)
-    await node.ask("delete", "team/gcp/static-account/app")
-    with monkeypatch.context() as patch:
-        patch.setitem(cloud.failing, "cloudresourcemanager.projects.getIamPolicy", 403)
-        with pytest.raises(FailedPrecondition, match=f"nothing was removed.*{APP}"):
-            await node.ask("delete", MOUNT)
-    await node.jobs.run_periodic(20)
-    await node.ask("delete", "team/gcp/roleset/ci")
-    monkeypatch.setitem(cloud.failing, "cloudresourcemanager.projects.getIamPolicy", 403)
-    (warning,) = (await node.respond("delete", MOUNT)).warnings
-    assert "vaultci-" in warning
-    assert cloud.accounts.keys() == {ENGINE, APP}
 
 
 async def test_missing_key_counts_as_deleted_only_after_the_propagation_delay(cloud: GoogleCloud) -> None:

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
@@ -12,8 +11,7 @@ from holdfast.auth.gcp import GcpMethod
 from holdfast.auth.github import GithubMethod
 from holdfast.auth.kerberos import KerberosMethod
 from holdfast.auth.ldap import LdapMethod
-from holdfast.proto.errors import FailedPrecondition, PermissionDenied
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import PermissionDenied
 
 ACCOUNT = "web@shop.iam.gserviceaccount.com"
 WRITES = 'capabilities = ["create", "update"]'
@@ -54,27 +52,6 @@ async def test_a_restriction_on_a_gcp_role_covers_the_paths_that_edit_its_lists(
     await node.ask("update", f"auth/cloud/role/other/{path}", edit, token=app)
     with pytest.raises(PermissionDenied):
         await node.ask("update", f"auth/cloud/role/admin/{path}", edit, token=app)
-
-
-@pytest.mark.parametrize(
-    ("method", "path", "data"),
-    [
-        (AwsMethod, "config/sts/222233334444", {"sts_role": "arn:aws:iam::111122223333:role/look"}),
-        (AwsMethod, "config/client", {"use_sts_region_from_client": True}),
-        (GcpMethod, "role/web", {"type": "iam", "bound_service_accounts": "*"}),
-        (GcpMethod, "role/web", {"type": "iam", "bound_service_accounts": "*", "bound_projects": [""]}),
-        (GcpMethod, "role/web", {"type": "iam", "bound_service_accounts": [""]}),
-        (LdapMethod, "config", {"url": "ldap://127.0.0.1:1", "case_sensitive_names": True}),
-        (LdapMethod, "groups/dev/ops", {"policies": "app"}),
-    ],
-)
-async def test_settings_that_older_nodes_misread_need_level_3(method: Any, path: str, data: dict[str, Any]) -> None:
-    node = await mounted(method())
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", f"auth/cloud/{path}", data)
-    await set_level(node, FeatureLevel.V0_4)
-    await node.ask("update", f"auth/cloud/{path}", data)
 
 
 @pytest.mark.parametrize(

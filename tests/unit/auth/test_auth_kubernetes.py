@@ -10,13 +10,11 @@ import pytest
 from support.fakes.issuer import Issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.stored_state import findings
 
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.core.plugin.helpers import kubernetes_pod
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 NAMES, NAMESPACES = "bound_service_account_names", "bound_service_account_namespaces"
 SELECTOR = "bound_service_account_namespace_selector"
@@ -145,18 +143,6 @@ async def test_one_of_pem_keys_must_have_signed_the_token(host: str) -> None:
     await log_in(node, "shop:web")
     with pytest.raises(Unauthenticated):
         await log_in(node, "shop:web", Issuer())
-
-
-async def test_restrictions_that_older_nodes_would_ignore_need_the_feature_level(host: str) -> None:
-    node = await node_with(host)
-    await set_level(node, min(FeatureLevel))
-    await write_role(node, {NAMES: "web", NAMESPACES: "shop", SELECTOR: ""})
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await write_role(node, {SELECTOR: "matchLabels: {tier: web}"})
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask(
-            "update", "auth/kubernetes/config", {"kubernetes_host": "https://k8s.test", "pem_keys": [SIGNER.pem()]}
-        )
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,6 @@ from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import stub_http_server
 from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.stored_state import findings
 from support.samples.engines import KEYTAB
 
@@ -30,7 +29,6 @@ from holdfast.common import insecure
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.declared import parameters
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
 
 NOW = datetime.fromtimestamp(1_800_000_000, UTC)
 AUTHORITY = Authority(now=NOW)
@@ -255,19 +253,3 @@ async def test_a_wildcard_in_a_claim_that_is_compared_exactly_causes_a_warning()
     assert await findings(node) == [("auth/m/role/ci", "warn")]
     await node.ask("update", "auth/m/role/ci", {"bound_claims_type": "glob"})
     assert await findings(node) == []
-
-
-@pytest.mark.parametrize(
-    ("method", "path", "data"),
-    [
-        (OidcMethod(), "role/staff", {**OIDC_ROLE, "max_age": 60}),
-        (CertMethod(), "certs/web", {"certificate": AUTHORITY.pem, "ocsp_this_update_max_age": 60}),
-    ],
-)
-async def test_a_restriction_that_older_nodes_would_ignore_needs_the_feature_level(
-    method: Engine, path: str, data: dict[str, Any]
-) -> None:
-    node = await node_with(method)
-    await set_level(node, min(FeatureLevel))
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", f"auth/m/{path}", data)

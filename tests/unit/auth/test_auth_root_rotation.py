@@ -3,6 +3,7 @@
 import base64
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -13,8 +14,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.jobs import LeaderJobs
+from support.node.legacy_obligations import legacy_obligations
 from support.node.obligations import listed_objects, work_for
 
 from holdfast.auth.aws import AwsMethod
@@ -23,7 +24,6 @@ from holdfast.auth.gcp import GcpMethod
 from holdfast.core.plugin.helpers.credentials.key_rotation import PROPAGATION_S
 from holdfast.engines.aws import AwsEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
-from holdfast.storage.feature_level import FeatureLevel
 
 PEM = rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 METHODS = {"aws": AwsMethod, "azure": AzureMethod, "gcp": GcpMethod}
@@ -171,14 +171,13 @@ async def test_a_key_that_an_operator_has_written_again_is_not_deleted(provider:
 
 
 @pytest.mark.parametrize("kind", METHODS)
-@pytest.mark.parametrize("level", [FeatureLevel.V0_6, FeatureLevel.V0_7])
+@pytest.mark.parametrize("is_legacy", [True, False])
 async def test_previous_key_is_deleted_after_the_method_is_disabled(
-    provider: Provider, kind: str, level: FeatureLevel
+    provider: Provider, kind: str, is_legacy: bool
 ) -> None:
     node = await configured(provider, kind)
-    await set_level(node, level)
-    await rotate(node, kind)
-    await set_level(node, FeatureLevel.V0_7)
+    with legacy_obligations() if is_legacy else nullcontext():
+        await rotate(node, kind)
     provider.unpropagated = {"new"}
     node.time += PROPAGATION_S
     await node.ask("delete", f"sys/auth/{kind}")
@@ -196,20 +195,6 @@ async def test_key_of_an_interrupted_rotation_is_listed(provider: Provider, monk
     await work_for(node, 2)
     assert provider.keys == {"old", "new"}
     assert "unfinished rotate-root" in str(await listed_objects(node, "left_in_place"))
-
-
-@pytest.mark.parametrize("kind", METHODS)
-async def test_method_stays_until_the_previous_key_is_deleted_below_level_6(provider: Provider, kind: str) -> None:
-    node = await configured(provider, kind)
-    await set_level(node, FeatureLevel.V0_6)
-    await rotate(node, kind)
-    provider.unpropagated = {"new"}
-    node.time += PROPAGATION_S
-    with pytest.raises(FailedPrecondition, match="nothing was removed"):
-        await node.ask("delete", f"sys/auth/{kind}")
-    provider.unpropagated = set()
-    await node.ask("delete", f"sys/auth/{kind}")
-    assert provider.keys == {"new"}
 
 
 @pytest.mark.parametrize("kind", METHODS)

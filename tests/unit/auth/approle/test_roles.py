@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode, request_id
-from support.node.feature_levels import set_level
 
 from holdfast.auth.approle import ApproleMethod, roles, tidy
 from holdfast.core.mounts.scope import ROOT
@@ -20,7 +19,6 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 HERE, ELSEWHERE = {"remote_address": "10.1.2.3:9"}, {"remote_address": "192.168.0.1:9"}
@@ -450,9 +448,6 @@ async def test_login_uses_effective_policies_and_sets_custom_metadata_once() -> 
     await node.ask("update", "auth/approle/role/web", {"alias_metadata": {"team": "b"}})
     (alias,) = (await node.ask("read", f"identity/entity/id/{(await login(node, secret))['entity_id']}"))["aliases"]
     assert alias["custom_metadata"] == {"team": "a"}
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="alias_metadata"):
-        await node.ask("update", "auth/approle/role/new", {"alias_metadata": {"team": "b"}})
 
 
 @pytest.mark.mode_difference("Alias metadata")

@@ -7,17 +7,15 @@ import pytest
 from support.fakes.stub_http_server import stub_http_server
 from support.inputs.foreign_x509 import HOST, KEY_PEM, FixedEncoder, sequence, sign
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.pki import WEB
 
 from holdfast.auth.cert import CertMethod
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.helpers.crypto import asn1
 from holdfast.core.plugin.helpers.crypto.x509_normalization import normalize_certificate
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.pki.encoding import pem
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.proto.errors import InvalidArgument, Unauthenticated
 
 ODDITIES = [
     "latin_1",
@@ -108,18 +106,3 @@ def test_name_does_not_depend_on_the_encoding_of_other_fields():
         return parse_certificate(utf8_as_t61).issuer.public_bytes()
 
     assert issuer("explicit_false") == issuer()
-
-
-async def test_what_an_earlier_release_cannot_load_needs_level_6():
-    node, ca = await node_with_ca("ampersand")
-    writes = {
-        "auth/cert/certs/other": {"certificate": ca},
-        "auth/cert/crls/main": {"crl": await read_crl(node)},
-        "pki/config/ca": {"pem_bundle": pem(FixedEncoder("latin_1").ca())},
-        "pki/managed/import/web": {"bundle": KEY_PEM + ca},
-        "pki/root/sign-intermediate": {"csr": pem(FixedEncoder().csr(), "CERTIFICATE REQUEST")},
-    }
-    await set_level(node, FeatureLevel.V0_6)
-    for path, data in writes.items():
-        with pytest.raises(FailedPrecondition, match="not strict DER"):
-            await node.ask("update", path, data)

@@ -16,13 +16,11 @@ from structlog.testing import capture_logs
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.inputs.client_certificates import Authority, CertificateWithKey
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.auth.cert import CertMethod, crls
 from holdfast.auth.cert.revocation import is_good
 from holdfast.common import insecure
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
 
 NOW = datetime.fromtimestamp(1_800_000_000, UTC)
 WEB = {"token_policies": "web", "token_ttl": "20m"}
@@ -181,18 +179,15 @@ async def test_revoked_certificate_is_rejected(authority: Authority) -> None:
     await login(node, taken_back)
 
 
-async def test_every_crl_applies_after_concurrent_writes_exceeded_the_limit(
+async def test_every_crl_applies_if_old_data_exceeds_the_limit(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(crls, "LISTS_MAX", 1)
-    monkeypatch.setattr(crls.LISTS, "_count_max", 1)
     node = await node_with(authority)
-    await set_level(node, FeatureLevel.V0_3)
     first, second = authority.issue("first"), authority.issue("second")
-    await node.overlap(
-        node.ask("update", "auth/cert/crls/first", {"crl": authority.revoke(first)}),
-        node.ask("update", "auth/cert/crls/second", {"crl": authority.revoke(second)}),
-    )
+    await node.ask("update", "auth/cert/crls/first", {"crl": authority.revoke(first)})
+    await node.ask("update", "auth/cert/crls/second", {"crl": authority.revoke(second)})
+    monkeypatch.setattr(crls.LISTS, "_count_max", 1)
     assert "was revoked" in await refused(node, first)
     assert "was revoked" in await refused(node, second)
 

@@ -2,7 +2,6 @@
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.samples.gcp import credentials
 
 from holdfast.auth.gcp import GcpMethod
@@ -10,8 +9,7 @@ from holdfast.auth.gcp.configuration import Config
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin.records import decoded
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
 CONFIG = "auth/gcp/config"
@@ -56,11 +54,3 @@ async def test_only_another_server_needs_the_credentials_again() -> None:
     await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "iam.googleapis.com"}})
     with pytest.raises(InvalidArgument, match="credentials is missing"):
         await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "localhost"}})
-
-
-async def test_endpoint_without_a_scheme_needs_feature_level_8() -> None:
-    node = await new_node()
-    await set_level(node, FeatureLevel.V0_8)
-    with pytest.raises(FailedPrecondition, match="feature level 8"):
-        await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "localhost:1"}})
-    await node.ask("update", CONFIG, {"custom_endpoint": {"iam": "https://localhost:1"}})

@@ -12,7 +12,6 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from support.fakes.issuer import Issuer, issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.auth.common import jwt_keys
 from holdfast.auth.jwt import JwtMethod, providers
@@ -20,8 +19,7 @@ from holdfast.auth.jwt.browser import COMMAND_URI
 from holdfast.common import http
 from holdfast.core.outbound import http_calls
 from holdfast.core.plugin.helpers.credentials import node_identity
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument, Unauthenticated, Unavailable
 
 UI_URI = "https://holdfast.example.com/ui/vault/auth/jwt/oidc/callback"
 CALLBACK = "auth/jwt/oidc/callback"
@@ -61,9 +59,6 @@ async def test_jwks_pairs_accept_each_key_set_until_it_is_removed(provider: Issu
         assert await groups_of(node, token_of(node, other)) == []
         with pytest.raises(Unauthenticated):
             await node.auth("auth/jwt/login", {"role": "app", "jwt": token_of(node, provider)}, token="")
-        await set_level(node, FeatureLevel.V0_3)
-        with pytest.raises(FailedPrecondition):
-            await node.ask("update", "auth/jwt/config", {"jwks_pairs": pairs})
 
 
 @pytest.mark.parametrize(("use", "count"), [("sig", 1), ("jwt-svid", 1), ("enc", 0)])

@@ -1,19 +1,19 @@
 """The AWS engine deletes its users completely, and in the account that has them."""
 
 from collections.abc import Iterator
+from contextlib import nullcontext
 
 import pytest
 from support.fakes.aws_cloud import AwsCloud, aws_cloud
 from support.fakes.aws_cloud.iam import ATTACHMENTS
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.node.feature_levels import set_level
+from support.node.legacy_obligations import legacy_obligations
 from support.node.obligations import listed_objects, work_for
 
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws.client import AwsClient
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.loopback_only
 
@@ -59,14 +59,13 @@ async def test_only_the_permissions_for_existing_attachments_are_needed(cloud: A
     assert user not in cloud.users
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_6, FeatureLevel.V0_7])
-async def test_user_that_appears_after_the_unmount_is_deleted(cloud: AwsCloud, level: FeatureLevel) -> None:
+@pytest.mark.parametrize("is_legacy", [True, False])
+async def test_user_that_appears_after_the_unmount_is_deleted(cloud: AwsCloud, is_legacy: bool) -> None:
     node, user = await issue_user(cloud)
     cloud.users[user].visible_at = node.time + 200
-    await set_level(node, level)
-    await revoke(node)
-    await work_for(node, 1)
-    await set_level(node, FeatureLevel.V0_7)
+    with legacy_obligations() if is_legacy else nullcontext():
+        await revoke(node)
+        await work_for(node, 1)
     await node.ask("delete", "sys/mounts/aws")
     assert await listed_objects(node, "pending") == [f"the IAM user {user}"]
     await work_for(node, 3)

@@ -9,9 +9,7 @@ from botocore.exceptions import ClientError
 from support.fakes.aws_cloud import AwsCloud, aws_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.node.feature_levels import set_level
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.aws import AwsEngine, client
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Overloaded, Unavailable
 
@@ -63,17 +61,12 @@ async def test_a_new_user_that_has_not_propagated_is_completed(aws: AwsCloud) ->
     assert [call["region"] for call in aws.calls["AttachUserPolicy"]] == ["us-east-1"]
 
 
-@pytest.mark.parametrize(("level", "deleted"), [(FeatureLevel.V0_3, 1), (FeatureLevel.V0_2, 0)])
-async def test_a_user_that_has_not_propagated_is_deleted_later(
-    aws: AwsCloud, level: FeatureLevel, deleted: int
-) -> None:
-    """An older leader could not process the index entry, so a mixed cluster does not write it."""
+async def test_a_user_that_has_not_propagated_is_deleted_later(aws: AwsCloud) -> None:
     rig, aws.errors["DeleteUser"] = await started(aws), ["NoSuchEntity"] * 2
-    await set_level(rig, level)
     await create_and_revoke(rig)
     await rig.jobs.run_periodic(70)
     await rig.jobs.run_periodic(550)
-    assert len(aws.calls["DeleteUser"]) == deleted
+    assert len(aws.calls["DeleteUser"]) == 1
 
 
 async def test_a_rejected_step_does_not_stop_a_revocation(aws: AwsCloud) -> None:

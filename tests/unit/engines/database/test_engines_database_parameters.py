@@ -4,15 +4,13 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.samples.database import FakeDriver
 
 from holdfast.common import insecure
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.pki import PkiEngine
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument
 
 CONFIG = {"plugin_name": "fake", "connection_url": "fake://db", "allowed_roles": "*", "verify_connection": False}
 ROLE = {"db_name": "main", "creation_statements": "make {{name}} {{password}}"}
@@ -92,13 +90,9 @@ async def test_a_known_parameter_is_rejected_among_the_other_details() -> None:
     assert raised.value.field == "other_details"
 
 
-async def test_a_role_for_private_keys_is_stored_at_level_3_and_issues_nothing() -> None:
+async def test_a_role_for_private_keys_is_stored_and_issues_nothing() -> None:
     node = await configured()
     role = {**ROLE, "credential_type": "rsa_private_key"}
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", "db/roles/app", role)
-    await set_level(node, FeatureLevel.V0_4)
     for invalid in ({"key_bits": 1024}, {"format": "pem"}):
         with pytest.raises(InvalidArgument, match="credential_config validation failed"):
             await node.ask("update", "db/roles/app", {**role, "credential_config": invalid})

@@ -17,8 +17,6 @@ from holdfast.engines.database.records import Config
 from holdfast.engines.database.statements import decode_statements, find_account_hosts
 from holdfast.engines.rabbitmq import RabbitmqEngine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
 CONFIG = {"plugin_name": "fake", "connection_url": "fake://db", "allowed_roles": "*"}
 STATIC = {"db_name": "db", "username": "app", "rotation_period": "1h"}
@@ -144,14 +142,6 @@ async def test_an_empty_json_array_selects_the_default_rotation_statement() -> N
     rig = await database(driver)
     await rig.ask("update", "database/static-roles/app", {**STATIC, "rotation_statements": "[]"})
     assert (await rig.ask("read", "database/static-creds/app"))["password"] == driver.users["app"]
-
-
-@pytest.mark.parametrize("parameter", [{"tls_server_name": "db"}, {"password_authentication": "scram-sha-256"}])
-async def test_parameters_that_older_nodes_would_ignore_need_the_feature_level(parameter: dict[str, str]) -> None:
-    rig = await database()
-    await rig.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", FeatureLevel.V0_2)),)), timeout_s=1)
-    with pytest.raises(FailedPrecondition, match="needs feature level"):
-        await rig.ask("update", "database/config/db", parameter)
 
 
 @pytest.mark.parametrize(

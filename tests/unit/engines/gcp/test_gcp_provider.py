@@ -10,13 +10,11 @@ import pytest
 from support.fakes.google_cloud import GoogleCloud, google_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.node.feature_levels import set_level
 from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.gcp.keys import fingerprint
 from holdfast.proto.errors import FailedPrecondition, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.loopback_only
 
@@ -108,16 +106,6 @@ async def test_policy_write_is_repeated_if_another_member_was_just_deleted(
         await bind(node, "roles/editor", "projects/shop")
         assert ("shop", "roles/editor", f"serviceAccount:{APP}") in cloud.grants()
     assert other not in cloud.accounts
-
-
-async def test_further_resources_and_created_keys_need_the_feature_level(cloud: GoogleCloud) -> None:
-    node = await started(cloud)
-    await set_level(node, FeatureLevel.V0_6)
-    cloud.allows_upload = False
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await bind(node, "roles/viewer", DATASET)
-    with pytest.raises(FailedPrecondition, match=r"upload is not allowed.*feature level"):
-        await node.ask("read", "gcp/static-account/app/key")
 
 
 async def test_google_creates_every_kind_of_key_where_uploads_are_forbidden(cloud: GoogleCloud) -> None:

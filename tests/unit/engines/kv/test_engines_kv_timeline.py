@@ -1,17 +1,19 @@
 """Restores and rotations follow the version that was current, and not the order of versions."""
 
 import random
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.node.core_node import CoreNode
 from support.node.engines import read_app_secret, rotation_node
-from support.node.feature_levels import set_level
 from support.node.kv import KvNode
 
-from holdfast.engines.kv import timeline
+from holdfast.engines.kv import records, timeline
+from holdfast.engines.kv.rotation import runner
 from holdfast.proto.errors import Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def move_current(node: CoreNode, number: int) -> None:
@@ -48,19 +50,26 @@ async def test_restore_finds_the_version_that_a_read_returned(seed: int) -> None
         assert not result["notes"]
 
 
-@pytest.mark.parametrize("gap", ["level 6", "raised level", "too many moves"])
+@contextmanager
+def without_moves() -> Iterator[None]:
+    """Write secrets as release 0.7.0 did, without a timeline."""
+    unchanged = mock.Mock(side_effect=lambda _before, after, _now: after)
+    with mock.patch.object(records, "with_move", unchanged), mock.patch.object(runner, "with_move", unchanged):
+        yield
+
+
+@pytest.mark.parametrize("gap", ["old record", "old record with a new move", "too many moves"])
 async def test_restore_notes_a_time_without_a_record(gap: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(timeline, "MOVES_MAX", 1)
     node = await KvNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_8 if gap == "too many moves" else FeatureLevel.V0_7)
-    for value in ("good", "withdrawn"):
-        await node.put("secret/app", value)
-    await move_current(node, 1)
-    at = node.now()
-    for value in ("mistake", "second mistake"):
-        await node.put("secret/app", value)
-    if gap != "level 6":
-        await set_level(node, FeatureLevel.V0_8)
+    with nullcontext() if gap == "too many moves" else without_moves():
+        for value in ("good", "withdrawn"):
+            await node.put("secret/app", value)
+        await move_current(node, 1)
+        at = node.now()
+        for value in ("mistake", "second mistake"):
+            await node.put("secret/app", value)
+    if gap != "old record":
         await move_current(node, 3)
     assert "does not record which version was current" in (await preview(node, at))["notes"][-1]
 
@@ -82,17 +91,17 @@ class FlakyDatabases:
             raise Unavailable("the database cannot be reached")
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_7, FeatureLevel.V0_8])
-async def test_rotation_continues_from_a_rollback(level: FeatureLevel) -> None:
+@pytest.mark.parametrize("is_old", [True, False])
+async def test_rotation_continues_from_a_rollback(is_old: bool) -> None:
     databases = FlakyDatabases()
     node = await rotation_node(databases, type="postgresql", hosts=["db.example"])
-    await set_level(node, level)
     login = {"username": "app", "password": "old", "host": "db.example"}
-    for data in (login, login | {"endpoint": "withdrawn"}):
-        await node.ask("update", "secret/data/app", {"data": data})
-    await node.ask("update", "secret/rotation/app")
-    await node.jobs.run_periodic(after_s=10)
-    await move_current(node, 1)
+    with without_moves() if is_old else nullcontext():
+        for data in (login, login | {"endpoint": "withdrawn"}):
+            await node.ask("update", "secret/data/app", {"data": data})
+        await node.ask("update", "secret/rotation/app")
+        await node.jobs.run_periodic(after_s=10)
+        await move_current(node, 1)
     databases.is_unreachable = False
     await node.jobs.run_periodic(after_s=60)
     value = await read_app_secret(node)

@@ -13,14 +13,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_der_priv
 from support.clients.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
 from support.node.client_count import CountingNode
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.pki import crl, pki, work
 
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.engines.pki.acme.validation import Challenge
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
 
 WEB = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec"}
 
@@ -483,11 +481,9 @@ async def test_expired_issuer_truncates_no_leaf_or_intermediate() -> None:
             await aged.ask("update", f"pki/{path}", data)
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_4, FeatureLevel.V0_5])
-async def test_tls_alpn_is_offered_from_feature_level_4(level: FeatureLevel) -> None:
-    await set_level(server := await node(), level)
-    client = await AcmeClient(server, "roles/r/acme").register()
-    for host, is_offered in (("www.example.com", level is FeatureLevel.V0_5), ("*.example.com", False)):
+async def test_tls_alpn_is_offered_except_for_wildcards() -> None:
+    client = await AcmeClient(await node(), "roles/r/acme").register()
+    for host, is_offered in (("www.example.com", True), ("*.example.com", False)):
         [authorization] = (await client.order(host))["authorizations"]
         assert (
             "tls-alpn-01" in [each["type"] for each in (await client.ask(authorization))["challenges"]]

@@ -19,9 +19,7 @@ from holdfast.common import insecure
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.engines.pki.role import Role
 from holdfast.gateways.vault.requests import path_of
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+from holdfast.proto.errors import InvalidArgument
 
 PLACE = {"country": "US", "province": "CA", "locality": "City", "organization": "Org", "ou": "Unit"}
 VAULT_DN, LEGACY_DN = "OU=Unit,O=Org,L=City,ST=CA,C=US", "ST=CA,L=City,OU=Unit,O=Org,C=US"
@@ -43,10 +41,6 @@ async def signed(node: CoreNode, path: str, request: str, **data: Any) -> x509.C
 async def diagnose(node: CoreNode) -> list[str]:
     findings = (await node.ask("read", "sys/diagnostics"))["findings"]
     return [finding["problem"] for finding in findings if finding["path"] == "pki/roles/r"]
-
-
-async def set_level(node: CoreNode, level: FeatureLevel) -> None:
-    await node.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", level)),)), timeout_s=1)
 
 
 async def test_sign_verbatim_keeps_the_usages_of_the_csr_but_creates_no_ca() -> None:
@@ -235,11 +229,7 @@ async def test_a_new_role_orders_the_subject_as_vault_does_and_an_existing_role_
     node = await pki({**WEB, **PLACE})
     assert (await issued(node)).subject.rfc4514_string() == f"CN=a.example.com,{VAULT_DN}"
     await node.ask("delete", "pki/roles/r")
-    await set_level(node, FeatureLevel.V0_2)
-    await node.ask("update", "pki/roles/r", {**WEB, **PLACE})
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("patch", "pki/roles/r", {"subject_order": "vault"})
-    await set_level(node, FeatureLevel.V0_3)
+    await node.ask("update", "pki/roles/r", {**WEB, **PLACE, "subject_order": "legacy", "serial_number_source": "json"})
     for operation in ("update", "patch"):
         await node.ask(operation, "pki/roles/r", {**WEB, **PLACE})
         leaf = await signed(node, "sign/r", csr("SN=7,CN=a.example.com"))

@@ -17,7 +17,6 @@ from support.ca_histories.material import DAY_S, Party, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
 from support.clients.acme_client import BASE, AcmeClient, AcmeProblem
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.managed_keys import ECDSA, KEYS, RSA, open_hsm, register, run_pkcs11_tool
 from support.node.pki import WEB, crl, crl_number, empty_pki, issued, parsed, run_periodic_work
 from support.samples.pki import request
@@ -32,7 +31,6 @@ from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.managed.model import RETRY_DELAY
 from holdfast.engines.pki.revocation import crl_copies, crl_probe, crls
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.requires("softhsm2", "pkcs11-tool")
 
@@ -238,9 +236,6 @@ async def test_requests_that_would_not_use_a_granted_key_are_rejected(softhsm):
         await site.write("key/default", enabled=False)
         with pytest.raises(FailedPrecondition, match="disabled"):
             await site.write("intermediate/generate/kms", managed_key_name="ec", common_name="Again")
-        await set_level(site.node, FeatureLevel.V0_8)
-        with pytest.raises(FailedPrecondition, match="level 8"):
-            await site.write("keys/generate/kms", managed_key_name="ec")
         assert len((await site.node.ask("list", "pki/keys"))["keys"]) == 1
 
 

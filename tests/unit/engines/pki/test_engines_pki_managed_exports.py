@@ -1,10 +1,11 @@
 """Making a version of a managed certificate non-exportable."""
 
+from unittest import mock
+
 import pytest
-from support.node.feature_levels import set_level
 from support.node.pki import pki, work
 
-from holdfast.core.plugin import FeatureLevel
+from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.model import PEM
 from holdfast.proto.errors import FailedPrecondition
 
@@ -13,9 +14,8 @@ POLICY = {"subject": "CN=a.example.com", "key_type": "ec", "content_type": PEM, 
 WITHHOLD = {"exportable": False}
 
 
-async def node_with_versions(count, level=FeatureLevel.V0_7):
+async def node_with_versions(count):
     node = await pki()
-    await set_level(node, level)
     for _ in range(count):
         await node.ask("update", WEB, POLICY)
     return node
@@ -81,12 +81,9 @@ async def test_concurrent_version_with_the_key_is_not_exportable():
     assert await exported(node) == []
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_5, FeatureLevel.V0_6])
-async def test_withholding_needs_level_6(level):
-    node = await node_with_versions(2, level)
-    with pytest.raises(FailedPrecondition, match="level 6"):
-        await node.ask("update", f"{WEB}/2", WITHHOLD)
+async def test_withholding_applies_to_the_versions_in_an_old_record():
+    with mock.patch.object(store, "_movable_versions", return_value={}):  # as release 0.5.0 stored them
+        node = await node_with_versions(2)
     assert await exported(node) == [1, 2]
-    await set_level(node, FeatureLevel.V0_7)
     await node.ask("update", f"{WEB}/2", WITHHOLD)
     assert await exported(node) == []

@@ -3,17 +3,16 @@
 import base64
 import itertools
 import subprocess
+from unittest import mock
 
 import msgspec
 import pytest
 from cryptography import x509
 from support.inputs.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.attention import attention_paths, edit_mount
-from support.node.feature_levels import set_level
 from support.node.pki import parsed, pki, work
 from support.pytest_plugins.prerequisites import require
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.walking import walk
 from holdfast.engines.pki import PkiEngine
@@ -35,17 +34,15 @@ async def stored(node, folder):
         return await walk(view, folder)
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_5, FeatureLevel.V0_6])
-async def test_policy_changes_leave_every_issued_version_alone(level):
+async def test_policy_changes_leave_every_issued_version_alone():
     node = await pki()
-    await set_level(node, level)
     values = []
     for content_type, exportable in itertools.product((PEM, PKCS12), (True, False)):
         await node.ask("update", WEB, {**POLICY, "content_type": content_type, "exportable": exportable})
         values.append(await secret(node, "latest"))
         assert [await secret(node, number + 1) for number in range(len(values))] == values
     assert ["PRIVATE KEY" in value for value in values[:2]] == [True, False]
-    assert len(await stored(node, store.VERSIONS)) == (3 if level == FeatureLevel.V0_6 else 0)
+    assert len(await stored(node, store.VERSIONS)) == 3
 
 
 async def test_exportable_key_is_not_reused_for_a_non_exportable_version():
@@ -61,10 +58,9 @@ async def test_migration_preserves_updates_between_any_steps_and_across_leaders(
     monkeypatch.setattr(store, "PAGE", 2)
     for steps in range(7):
         node = await pki()
-        await set_level(node, FeatureLevel.V0_5)
-        for _ in range(6):
-            await node.ask("update", WEB, POLICY)
-        await set_level(node, FeatureLevel.V0_6)
+        with mock.patch.object(store, "_movable_versions", return_value={}):  # as release 0.5.0 stored them
+            for _ in range(6):
+                await node.ask("update", WEB, POLICY)
         for _ in range(steps):
             await node.periodic_work(PkiEngine()).step()
         updated = {str(n): await node.ask("update", f"{WEB}/{n}", {"tags": {"n": str(n)}}) for n in range(1, 7)}

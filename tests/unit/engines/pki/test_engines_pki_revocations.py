@@ -9,15 +9,13 @@ from cryptography.x509.ocsp import OCSPCertStatus, OCSPResponseStatus
 from support.ca_histories.material import DAY_S, Party, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
 from support.node.attention import edit_mount
-from support.node.feature_levels import set_level
 from support.node.pki import crl, crl_number, empty_pki, import_ca, issued, pki, run_periodic_work
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuers import hierarchy, reconciliation
 from holdfast.engines.pki.revocation import crl_encoding, ledger
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
+from holdfast.proto.errors import HoldfastError, InvalidArgument
 
 
 async def node_and_ca():
@@ -76,11 +74,7 @@ async def test_equal_serial_numbers_of_two_cas_are_separate():
     issuer = await import_ca(node, second.bundle)
     await revoke(node, first.issue(0x1001))
     leaf = second.issue(0x1001)
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="feature level 6"):
-        await revoke(node, leaf)
     assert await verdict(node, leaf, issuer) == VALID
-    await set_level(node, FeatureLevel.V0_7)
     await revoke(node, leaf)
     assert await verdict(node, leaf, issuer) == REVOKED
     with pytest.raises(InvalidArgument, match="several CAs"):
@@ -136,9 +130,6 @@ async def test_reason_is_in_the_crl_and_the_ocsp_response(prefix):
     assert entry.extensions[0].value.reason is x509.ReasonFlags.key_compromise
     response = await query_ocsp(node, leaf.certificate, ca.root.certificate, f"pki/{prefix}ocsp")
     assert response.revocation_reason is x509.ReasonFlags.key_compromise
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="feature level 6"):
-        await revoke(node, ca.issue(), reason="superseded")
 
 
 async def test_ocsp_agrees_with_the_crl_after_each_kind_of_tidy():
@@ -320,10 +311,8 @@ async def list_shards(node):
         return sorted(await view.list("revoked", limit=100))
 
 
-@pytest.mark.parametrize(("level", "shards"), [(FeatureLevel.V0_6, 1), (FeatureLevel.V0_7, 1 + ledger.SHARDS)])
-async def test_large_ledger_is_sharded_from_level_6_and_publishes_each_revocation(level, shards):
+async def test_large_ledger_is_sharded_and_publishes_each_revocation():
     node, ca = await node_with_entries(1000)
-    await set_level(node, level)
     numbers = []
     for serial in range(2000, 2020):
         leaf = ca.issue(serial)
@@ -331,7 +320,7 @@ async def test_large_ledger_is_sharded_from_level_6_and_publishes_each_revocatio
         assert await verdict(node, leaf) == REVOKED
         numbers.append(crl_number(await crl(node)))
     assert numbers == sorted(set(numbers))
-    assert len(await list_shards(node)) == shards
+    assert len(await list_shards(node)) == 1 + ledger.SHARDS
     assert len(await crl(node)) == len(await crl(node, "crl/delta")) == len(await read_revoked_list(node)) == 1020
 
 

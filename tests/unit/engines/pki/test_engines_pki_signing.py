@@ -9,14 +9,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.pki import WEB, crl, issued, parsed, pki
 from support.samples.pki import SHA1_CSR, authority
 
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.engines.pki import encoding
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 SIGN, RESIGN = "pki/issuer/default/sign-revocation-list", "pki/issuer/default/resign-crls"
 
@@ -125,16 +123,6 @@ async def test_a_subject_may_exceed_the_lengths_of_rfc_5280() -> None:
     assert (await issued(node, name)).subject.rfc4514_string().endswith("C=Österreich")
     with pytest.raises(InvalidArgument, match="country must be"):
         await node.ask("patch", "pki/roles/r", {"subject_order": "legacy"})
-
-
-async def test_settings_that_earlier_releases_would_misread_need_upgraded_nodes() -> None:
-    node = await pki()
-    await set_level(node, FeatureLevel.V0_2)
-    with pytest.raises(FailedPrecondition):
-        await node.ask("patch", "pki/issuer/default", {"leaf_not_after_behavior": "always_enforce_err"})
-    with pytest.raises(FailedPrecondition):
-        await node.ask("update", "pki/config/crl", {"ocsp_expiry": "0s"})
-    assert (await node.ask("update", "pki/roles/new", {"key_type": "ed25519", "key_bits": 2048}))["key_bits"] == 0
 
 
 async def test_an_ocsp_expiry_of_zero_omits_the_next_update() -> None:

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.samples.ssh import PUBLIC
 
 from holdfast.common import insecure
@@ -14,7 +13,6 @@ from holdfast.core.request import Response
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.ssh.keys import new_key, public_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
-from holdfast.storage.feature_level import FeatureLevel
 
 USERS = {"key_type": "ca", "allow_user_certificates": True}
 HOSTS = {"key_type": "ca", "allow_host_certificates": True}
@@ -254,15 +252,12 @@ async def test_a_pattern_that_can_never_match_is_reported_and_can_be_forbidden(
     assert [finding["path"] for finding in findings if finding["path"].startswith("ssh/")] == ["ssh/roles/r"]
 
 
-async def test_sha_1_needs_upgraded_nodes_and_can_be_forbidden(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sha_1_can_be_forbidden(monkeypatch: pytest.MonkeyPatch) -> None:
     role = USERS | {"allowed_users": "ada", "default_user": "ada", "algorithm_signer": "ssh-rsa"}
     node = await ssh(role)
     await node.ask("delete", "ssh/config/ca")
     await node.ask("update", "ssh/config/ca", {"key_bits": 2048})
     assert base64.b64decode((await certificate(node)).public_bytes().split()[1])[:-260].endswith(b"\x07ssh-rsa")
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="ssh-rsa"):
-        await node.ask("update", "ssh/roles/new", role)
     monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
     with pytest.raises(FailedPrecondition, match="SHA-1"):
         await certificate(node)
@@ -318,11 +313,8 @@ async def test_the_zero_address_cannot_widen_a_role_that_a_policy_protects() -> 
         await node.ask("update", "ssh/config/zeroaddress", {"roles": "other,r"}, token=token)
 
 
-async def test_the_zero_address_needs_upgraded_nodes_and_valid_role_names() -> None:
+async def test_the_zero_address_needs_valid_role_names() -> None:
     node = await ssh(OTP)
     for name in ("absent", "..", "r/x"):
         with pytest.raises(InvalidArgument):
             await node.ask("update", "ssh/config/zeroaddress", {"roles": name})
-    await set_level(node, FeatureLevel.V0_2)
-    with pytest.raises(FailedPrecondition):
-        await node.ask("update", "ssh/config/zeroaddress", {"roles": "r"})

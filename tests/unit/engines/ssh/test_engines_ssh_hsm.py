@@ -9,7 +9,6 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 from support.ca_histories.material import Party, name_of
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.managed_keys import RSA, open_hsm, register
 from support.servers.softhsm import SoftHsm, make_softhsm
 from support.servers.softhsm_keys import import_key
@@ -17,7 +16,6 @@ from support.servers.softhsm_keys import import_key
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.engines.ssh import SshEngine, keys
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.requires("softhsm2")
 
@@ -89,6 +87,3 @@ async def test_requests_that_would_not_use_a_granted_key_are_rejected(softhsm):
         for path in ("ssh/config/ca", "ssh/issuers/import"):
             with pytest.raises(FailedPrecondition, match="would not use the HSM"):
                 await node.ask("update", path, {"managed_key_name": "both"})
-        await set_level(node, FeatureLevel.V0_8)
-        with pytest.raises(FailedPrecondition, match="level 8"):
-            await node.ask("update", "ssh/config/ca", {"managed_key_name": "ca"})

@@ -3,9 +3,7 @@
 import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.ssh.keys import new_key, pem_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
@@ -88,22 +86,6 @@ async def test_more_principals_than_openssh_reads_are_rejected():
         await node.ask("update", "ssh/issue/r", {**KEY, "valid_principals": users})
 
 
-async def test_changes_of_issuers_need_level_6():
-    node = await two_issuers()
-    await set_level(node, FeatureLevel.V0_6)
-    writes = {
-        "issuers/import": KEY,
-        "issuers/import/third": KEY,
-        "issuer/default": {"issuer_name": "first"},
-        "config/issuers": {"default": "new"},
-        "roles/r": {**ROLE, "issuer_ref": "old"},
-    }
-    for path, data in writes.items():
-        with pytest.raises(FailedPrecondition, match="level"):
-            await node.ask("update", f"ssh/{path}", data)
-    await node.ask("update", "ssh/roles/r", {**ROLE, "issuer_ref": "default"})
-
-
 @pytest.mark.parametrize("path", ["ssh/issuers/import", "ssh/issuers/import/third"])
 async def test_denied_parameter_of_the_ca_is_denied_for_issuers(path):
     node = await two_issuers()
@@ -153,12 +135,3 @@ async def test_config_ca_replaces_a_default_that_nobody_chose_but_only_once():
     assert await signer(node) == ["first"]
     with pytest.raises(FailedPrecondition, match="already configured"):
         await node.ask("update", "ssh/config/ca", KEY)
-
-
-async def test_first_issuer_is_no_default_below_level_7():
-    node = await two_issuers()
-    await node.ask("delete", "ssh/config/ca")
-    await set_level(node, FeatureLevel.V0_7)
-    await node.ask("update", "ssh/issuers/import/first", KEY)
-    with pytest.raises(InvalidArgument, match="no default issuer"):
-        await signer(node)

@@ -7,14 +7,12 @@ import pytest
 from support.node.attention import attention_items, edit_mount
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.node.feature_levels import set_level
 from support.pytest_plugins.cheap_secrets import keys_made_before
 
 from holdfast.common.number_ranges import format_ranges
 from holdfast.core.attention import engine
-from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.transit import TransitEngine, duplicates
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 RSA = {"type": "rsa-2048"}
 BOTH = {"transit/keys/a": "2", "transit/keys/b": "2"}
@@ -81,14 +79,6 @@ async def test_dismissal_covers_no_later_version_and_can_be_undone() -> None:
         key = await node.ask("update", "transit/keys/a/config", {"deletion_allowed": True})
         assert key.get("duplicates_dismissed_through", 0) == through
         assert ("transit/keys/a" in await reported(node)) == (through < 2)
-
-
-async def test_level_5_reports_but_cannot_dismiss() -> None:
-    node = await twins()
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="feature level 6"):
-        await node.ask("update", "transit/keys/a/config", {"duplicates_dismissed_through": 2})
-    assert await reported(node) == BOTH
 
 
 async def test_imported_public_key_is_no_duplicate() -> None:

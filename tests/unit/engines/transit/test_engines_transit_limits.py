@@ -1,4 +1,4 @@
-"""The largest outputs fit into the requests that reverse them, and imported keys wait for their feature level."""
+"""The largest outputs fit into the requests that reverse them."""
 
 import base64
 import json
@@ -7,13 +7,11 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.node.feature_levels import set_level
 from support.node.gateway import vault_json_response
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.limits import BACKUP_BYTES_MAX, DATA_BYTES_MAX, RESTORED_VERSIONS_MAX
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 EXPORTABLE = {"exportable": True, "allow_plaintext_backup": True}
 
@@ -96,14 +94,6 @@ async def test_backup_restores_unless_it_warns(key_size: int, count: int) -> Non
     await send("update", "transit/restore/k", **largest, force=True)
 
 
-async def test_counter_mode_needs_level_6() -> None:
-    node = await mounted_node(TransitEngine(), {"keys/k": {"derived": True, **EXPORTABLE}})
-    backup = to_backup(await read_policy(node) | {"kdf": 0})
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="feature level 6"):
-        await node.ask("update", "transit/restore/copy", backup)
-
-
 async def test_backup_of_an_imported_key_in_counter_mode_warns_of_newer_vaults() -> None:
     node = await mounted_node(TransitEngine(), {"keys/k": {"derived": True, **EXPORTABLE}})
     await node.ask("update", "transit/restore/copy", to_backup(await read_policy(node) | {"kdf": 0, "Imported": True}))
@@ -111,12 +101,9 @@ async def test_backup_of_an_imported_key_in_counter_mode_warns_of_newer_vaults()
     assert "HKDF" in (await node.respond("read", "transit/backup/copy")).warnings[0]
 
 
-async def test_ed25519_public_key_needs_level_6_and_cannot_be_derived() -> None:
+async def test_ed25519_public_key_cannot_be_derived() -> None:
     node = await mounted_node(TransitEngine(), {"keys/k": {"type": "ed25519", **EXPORTABLE}})
     policy = await read_policy(node)
     policy["keys"]["1"]["key"] = None
     with pytest.raises(InvalidArgument, match="needs the private key"):
         await node.ask("update", "transit/restore/copy", to_backup(policy | {"derived": True, "kdf": 1}))
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="feature level 6"):
-        await node.ask("update", "transit/restore/copy", to_backup(policy))

@@ -1,7 +1,9 @@
 """The right to encrypt does not decrypt: AES-CBC never yields the key stream of AES-GCM."""
 
 import base64
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
+from unittest import mock
 
 import pytest
 from cryptography.hazmat.primitives import hashes
@@ -9,11 +11,8 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from support.node.core_node import CoreNode
 
-from holdfast.core.plugin import FeatureLevel
-from holdfast.engines.transit import TransitEngine
+from holdfast.engines.transit import TransitEngine, key_creation
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, with_level
 
 BLOCK, IV, IMPORTED = b"sixteen byte txt", bytes(16), bytes(range(32))
 EXPORTABLE = {"exportable": True, "allow_plaintext_backup": True}
@@ -23,13 +22,13 @@ def encode(value: bytes) -> str:
     return base64.b64encode(value).decode()
 
 
-async def set_level(node: CoreNode, level: FeatureLevel) -> None:
-    await node.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", level)),)), timeout_s=1)
+def shared_cbc_keys() -> AbstractContextManager[object]:
+    """Store new keys as release 0.2.0 did, without a separate key for AES-CBC."""
+    return mock.patch.object(key_creation, "with_separate_cbc", lambda _key, version: version)
 
 
-async def transit(level: FeatureLevel = FeatureLevel.V0_3) -> CoreNode:
+async def transit() -> CoreNode:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
-    await set_level(node, level)
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     return node
 
@@ -67,20 +66,18 @@ async def test_cbc_with_a_generated_version_does_not_reveal_the_gcm_key_stream(p
 
 
 @pytest.mark.parametrize(
-    ("level", "path", "data"),
+    ("is_old", "path", "data"),
     [
-        (FeatureLevel.V0_2, "keys/k", {}),
-        (FeatureLevel.V0_3, "keys/k", EXPORTABLE),
-        (FeatureLevel.V0_3, "versions/k", {"private_key": encode(IMPORTED)}),
+        (True, "keys/k", {}),
+        (False, "keys/k", EXPORTABLE),
+        (False, "versions/k", {"private_key": encode(IMPORTED)}),
     ],
     ids=["released", "exportable", "imported"],
 )
-async def test_cbc_with_a_shared_key_needs_the_right_to_decrypt(
-    level: FeatureLevel, path: str, data: dict[str, Any]
-) -> None:
-    node = await transit(level)
-    await node.ask("update", f"transit/{path}", data)
-    await set_level(node, FeatureLevel.V0_3)
+async def test_cbc_with_a_shared_key_needs_the_right_to_decrypt(is_old: bool, path: str, data: dict[str, Any]) -> None:
+    node = await transit()
+    with shared_cbc_keys() if is_old else nullcontext():
+        await node.ask("update", f"transit/{path}", data)
     encrypt_only = await token_for(node, "encrypt")
     for algorithm in ("A256CBC", "A256CBCPAD"):
         request = {"algorithm": algorithm, "value": encode(BLOCK)}
@@ -98,8 +95,9 @@ async def test_cbc_with_a_shared_key_needs_the_right_to_decrypt(
 
 
 async def test_a_denial_of_decryption_covers_cbc_encryption_with_a_shared_key() -> None:
-    node = await transit(FeatureLevel.V0_2)
-    await node.ask("update", "transit/keys/k")
+    node = await transit()
+    with shared_cbc_keys():
+        await node.ask("update", "transit/keys/k")
     policy = 'path "transit/*" { capabilities = ["update"] }\npath "transit/decrypt/*" { capabilities = ["deny"] }'
     await node.ask("update", "sys/policies/acl/app", {"policy": policy})
     with pytest.raises(PermissionDenied, match="CBC"):
@@ -107,10 +105,10 @@ async def test_a_denial_of_decryption_covers_cbc_encryption_with_a_shared_key() 
 
 
 async def test_rotation_separates_the_modes_and_old_versions_still_decrypt() -> None:
-    node = await transit(FeatureLevel.V0_2)
-    await node.ask("update", "transit/keys/k")
+    node = await transit()
+    with shared_cbc_keys():
+        await node.ask("update", "transit/keys/k")
     token, old = await token_for(node, "encrypt"), await cbc(node, "encrypt", BLOCK)
-    await set_level(node, FeatureLevel.V0_3)
     await node.ask("update", "transit/keys/k/rotate")
     assert (await node.ask("read", "transit/versions/k/2"))["separate_cbc_key"]
     await cbc(node, "encrypt", BLOCK, token=token)
@@ -133,9 +131,6 @@ async def test_a_separate_cbc_key_survives_export_and_backup() -> None:
     assert cbc_key == HKDF(hashes.SHA256(), 32, salt=b"holdfast transit", info=b"AES-CBC").derive(key)  # as documented
     assert ciphertext == encrypt_locally(cbc_key)
 
-    backup, other = await node.ask("read", "transit/backup/k"), await transit(FeatureLevel.V0_2)
-    with pytest.raises(FailedPrecondition, match="feature level 2"):
-        await other.ask("update", "transit/restore/k", backup)
-    await set_level(other, FeatureLevel.V0_3)
+    backup, other = await node.ask("read", "transit/backup/k"), await transit()
     await other.ask("update", "transit/restore/k", backup)
     assert await cbc(other, "decrypt", ciphertext) == BLOCK

@@ -13,9 +13,9 @@ from support.node.gateway import vault_json_response
 from support.vault.vault_transit import GOLDEN, answers
 
 from holdfast.engines.transit import TransitEngine
+from holdfast.proto.errors import InvalidArgument
 
 DIFFERENT = {
-    "POST encrypt/s",  # only some batch items have a context; here items are independent
     "POST hmac/h",  # Vault's has `valid`, which means nothing there
 }
 
@@ -36,22 +36,23 @@ def test_responses_match_vault() -> None:
 
 
 @pytest.mark.vault_mode(False)
-async def test_without_vault_mode_vaults_special_cases_do_not_apply() -> None:
+async def test_vaults_special_cases_do_not_apply_to_grpc() -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     for name in ("hmac", "rsa-2048", "ecdsa-p256"):
-        assert (await ask(node, "POST", f"keys/{name}", {"type": name}))[0] == 200
-    assert (await ask(node, "POST", "encrypt/rsa-2048", {"plaintext": "aGk=", "context": "aGk="}))[0] == 400
-    assert (await ask(node, "POST", "sign/ecdsa-p256", {"input": "A" * 64, "prehashed": True}))[0] == 400
-    assert (await ask(node, "GET", "export/certificate-chain/ecdsa-p256", None))[0] == 200
+        await node.ask("update", f"transit/keys/{name}", {"type": name})
+    assert (await node.ask("read", "transit/export/certificate-chain/ecdsa-p256"))["keys"] == {"1": ""}
     for path, body in (
+        ("encrypt/rsa-2048", {"plaintext": "aGk=", "context": "aGk="}),
         ("encrypt/rsa-2048", {"plaintext": None}),
         ("hmac/hmac", {"input": None}),
+        ("sign/ecdsa-p256", {"input": "A" * 64, "prehashed": True}),
         ("sign/ecdsa-p256", {"input": "aGk=", "signature_algorithm": "x"}),
         ("verify/rsa-2048", {"input": "aGk=", "signature": "vault:v1:AAAA", "hmac": "vault:v1:AAAA"}),
         ("verify/rsa-2048", {"input": "aGk=", "signature": "vault:v1:AAAA", "prehashed": True}),
     ):
-        assert (await ask(node, "POST", path, body))[0] == 400, path
+        with pytest.raises(InvalidArgument):
+            await node.ask("update", f"transit/{path}", body)
     assert (await ask(node, "POST", "hash", {"format": None}))[0] == 200
 
 
