@@ -1,4 +1,4 @@
-"""Compares a seal provider in a node's file with the stored one, for the node and for the upgrade check."""
+"""Compares a seal provider in a node's file with the stored one."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

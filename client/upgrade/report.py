@@ -1,12 +1,13 @@
-"""Runs the checks that apply to a cluster's release."""
+"""Runs the checks, and collects their results."""
 
-import re
 from dataclasses import dataclass, field
 
-from holdfast.client.upgrade.changes import CHANGES, PRECONDITIONS, SUPPORTED_LEVELS, Change
-from holdfast.client.upgrade.checks import Outage, configuration, extras
+from holdfast.client.feature_levels import NEWEST_LEVEL
+from holdfast.client.upgrade.changes import CHANGES
+from holdfast.client.upgrade.check import Check, Outage, Required
+from holdfast.client.upgrade.preconditions import PRECONDITIONS
 from holdfast.client.upgrade.survey import Survey
-from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
+from holdfast.proto.errors import HoldfastError
 
 
 @dataclass
@@ -23,9 +24,8 @@ class Result:
 
 @dataclass(frozen=True)
 class Report:
-    """The results of all checks. releases: the sections of the upgrade notes that apply."""
+    """The results of all checks."""
 
-    releases: list[str]
     results: list[Result]
 
     @property
@@ -37,47 +37,24 @@ class Report:
 
 
 def check_upgrade(survey: Survey) -> Report:
-    """Check a cluster. Raises HoldfastError if its release cannot be read."""
-    level = _lowest_supported_level(survey)
-    version = _lowest_version(survey)
-    releases = [release for release in CHANGES if level <= SUPPORTED_LEVELS[release] and version <= _minor(release)]
-    changes = [*PRECONDITIONS, *(change for release in releases for change in CHANGES[release])]
-    return Report(releases, [_run(change, survey) for change in dict.fromkeys(changes)])
+    """Check a cluster. Raises HoldfastError if its feature level cannot be read."""
+    checks = PRECONDITIONS if _is_upgraded(survey) else (*PRECONDITIONS, *CHANGES)
+    return Report([_run(check, survey) for check in checks])
 
 
-def _lowest_supported_level(survey: Survey) -> int:
-    """Return the level of the oldest member. One that is unreachable supports at least the cluster's level."""
-    try:
-        status = survey.client.logical.read("sys/feature-level").data or {}
-    except NotFound, Unimplemented:
-        return 1
-    except PermissionDenied as error:
-        raise PermissionDenied(
-            "nothing was checked: use a token of the root namespace with read and sudo on sys/feature-level, sys/audit"
-            f" and sys/storage/raft/configuration ({error.message})"
-        ) from None
-    return int(min(member["supported_level"] or status["level"] for member in status["members"]))
+def _is_upgraded(survey: Survey) -> bool:
+    """Return whether every member runs this release. One that is unreachable supports at least the cluster's level."""
+    status = survey.feature_level
+    levels = (member["supported_level"] or status["level"] for member in status["members"])
+    return bool(min(levels, default=status["level"]) >= NEWEST_LEVEL)
 
 
-def _lowest_version(survey: Survey) -> tuple[int, ...]:
-    """Return the oldest member's version, which tells releases of one level apart. An unknown one sorts first."""
-    members = survey.read("sys/ha-status").get("nodes", ())
-    return min((_minor(member.get("version", "")) for member in members), default=())
-
-
-def _minor(version: str) -> tuple[int, ...]:
-    return tuple(map(int, re.findall(r"\d+", version)[:2]))
-
-
-def _run(change: Change, survey: Survey) -> Result:
-    is_requested = change.check in (configuration, extras) and survey.config is not None
-    result = Result(change.area, change.advice, change.is_required or is_requested)
-    if isinstance(change.check, str):
-        result.not_checked.append(change.check)
-        return result
+def _run(check: Check, survey: Survey) -> Result:
+    is_requested = check.required is Required.WITH_CONFIG and survey.config is not None
+    result = Result(check.area, check.advice, check.required is Required.ALWAYS or is_requested)
     survey.begin_check()
     try:
-        for finding in change.check(survey):
+        for finding in check.find(survey):
             if isinstance(finding, Outage):
                 result.outages.append(finding.text)
             else:

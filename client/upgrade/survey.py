@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.sync import Client
-from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
 
 Review = Callable[[Sequence[str], object], dict[str, Any]]
 """Runs `holdfastd upgrade-review` with arguments and input. Raises HoldfastError."""
@@ -29,18 +29,14 @@ class Mount(NamedTuple):
 class Survey:
     """Caches what the checks read. A request that fails returns nothing and is recorded, so that a check continues."""
 
-    def __init__(
-        self, client: Client, review: Review, config: str | None, environment: Mapping[str, str] | None = None
-    ) -> None:
+    def __init__(self, client: Client, review: Review, config: str | None) -> None:
         self.client = client
         self.config = config
-        self.environment = environment or {}
         self.gaps: list[str] = []
         """What the current check could not read, and why."""
         self._scanned = 0
         self._review = review
         self._responses: dict[str, dict[str, Any] | HoldfastError] = {}
-        self._policy_review: dict[str, Any] | None = None
         self._object_review: dict[str, Any] | None = None
 
     def begin_check(self) -> None:
@@ -109,27 +105,30 @@ class Survey:
                         yield Mount(namespace, namespace + prefix + path, kind, entry)
 
     @cached_property
+    def feature_level(self) -> dict[str, Any]:
+        """The cluster's level, and what each member and secondary supports. Raises HoldfastError."""
+        try:
+            return self.client.logical.read("sys/feature-level").data or {}
+        except NotFound, Unimplemented:  # releases before 0.3.0 have only level 1
+            return {"level": 1, "members": [], "secondaries": []}
+        except PermissionDenied as error:
+            raise PermissionDenied(
+                "nothing was checked: use a token of the root namespace with read and sudo on sys/feature-level,"
+                f" sys/audit and sys/storage/raft/configuration ({error.message})"
+            ) from None
+
+    @cached_property
     def node(self) -> dict[str, Any]:
         """The review of the node's configuration. Raises HoldfastError."""
         if self.config is None:
             raise LocalError("the nodes' files: run the command on each node, with -config")
         return self._review(["node", "--", self.config], self.read("sys/audit"))
 
-    def review_policies(self) -> dict[str, Any]:
-        """Return the review of all policies. Raises HoldfastError."""
-        policies = self._policies()
-        mounts = [
-            (mount.namespace, mount.path.removeprefix(mount.namespace), mount.type)
-            for mount in self.mounts()
-            if not is_kv_v1(mount)
-        ]
-        if self._policy_review is None:  # the reads above are repeated, so that each check reports their gaps
-            self._policy_review = self._review(["policies"], {"policies": policies, "mounts": mounts})
-        return self._policy_review
-
-    def review_certificates(self, candidates: Mapping[str, Mapping[str, str]]) -> dict[str, Any]:
-        """Return the names that each certificate's renewal would drop. Raises HoldfastError."""
-        return self._review(["certificates"], candidates)
+    def valid_node(self) -> dict[str, Any]:
+        """Like `node`, but also raises LocalError if the configuration is invalid."""
+        if self.node["errors"]:
+            raise LocalError(f"{self.config}: the configuration is invalid")
+        return self.node
 
     def review_objects(self) -> dict[str, Any]:
         """Return the review of the mounts' objects and of the policies. Raises HoldfastError."""

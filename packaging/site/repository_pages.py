@@ -16,10 +16,8 @@ _HOME = "docs/README"
 _OPERATIONS = "docs/operations/README"
 
 _PARENTS = {
-    "docs/advisories/README": "docs/advisories/",
     "docs/recipes/README": "docs/recipes/",
     "docs/reference/api/README": "docs/reference/api/",
-    "docs/operations/upgrade-notes": "docs/operations/upgrade-notes/",
 }
 """The pages that list a folder, whose pages appear below them."""
 

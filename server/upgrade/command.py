@@ -22,22 +22,6 @@ def node(config: Path) -> None:
 
 
 @upgrade_review.command()
-def policies() -> None:
-    """Review the policies against the mounts."""
-    from holdfast.server.upgrade.policies import review_policies
-
-    click.echo(json.dumps(review_policies(**json.load(sys.stdin))))
-
-
-@upgrade_review.command()
-def certificates() -> None:
-    """Find the names that the renewals of managed certificates would drop."""
-    from holdfast.server.upgrade.certificates import review_certificates
-
-    click.echo(json.dumps(review_certificates(json.load(sys.stdin))))
-
-
-@upgrade_review.command()
 def paths() -> None:
     """List the paths of the mounts' objects that this release can review."""
     from holdfast.server.upgrade.objects import list_paths

@@ -1,4 +1,4 @@
-"""Writes the generated reference pages, the latest upgrade notes, and the generated tables in the source."""
+"""Writes the generated reference pages and the generated tables in the source."""
 
 from support.checkout import ROOT
 
@@ -13,7 +13,6 @@ from reference import (
     settings,
     sudo_paths,
     tested_programs,
-    upgrade_notes,
     vault_command,
     vault_differences,
     vault_mode,
@@ -58,8 +57,6 @@ def main() -> None:
         (FOLDER / name).write_text(text)
     for table in SOURCE_TABLES:
         table.FILE.write_text(table.source())
-    for page in upgrade_notes.PAGES:
-        page.file.write_text(page.source())
 
 
 if __name__ == "__main__":

@@ -144,12 +144,6 @@ GENERATED = {
         f"{_SEEDED_PYTEST} --no-skips tests/integration/differential/test_cloud_histories.py",
         {"SEEDS": 200},
     ),
-    "compare-releases": GeneratedTest(
-        "compare the build's behavior with the last release's, or that of two releases",
-        'HOLDFAST_COMPARE_OLDER=$OLDER HOLDFAST_COMPARE_NEWER=$NEWER HOLDFAST_COMPARE_AREAS="$AREAS" '
-        f"{_COMPARE} -m 'not exhaustive' tests/integration/project/test_released_behavior.py",
-        {"SEEDS": 10, "AREAS": "", "OLDER": "", "NEWER": ""},
-    ),
     "network-matrix": GeneratedTest(
         'run each kind of connection, or rows such as "seal audit", on an impaired network beside Vault (root)',
         f"{_PYTHON} -P -m support.network_matrix.run $ROWS",

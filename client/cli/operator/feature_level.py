@@ -1,7 +1,7 @@
 """`holdfast operator feature-level`: which stored formats the cluster may write."""
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -9,10 +9,8 @@ import click
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.formats import pairs, table
-from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unimplemented
-
-NEWEST_LEVEL = 8
-"""The feature level of this release. A test compares it with the server's."""
+from holdfast.client.feature_levels import NEWEST_LEVEL
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 _PATH = "sys/feature-level"
 
@@ -41,9 +39,7 @@ def status(app: App) -> None:
     Example:
       holdfast operator feature-level status
     """
-    with _explaining_old_leader():
-        data = app.read(_PATH)
-    _show(app, data)
+    _show(app, app.read(_PATH))
 
 
 @feature_level.command("raise", cls=Command, context_settings=SETTINGS)
@@ -58,7 +54,7 @@ def raise_(app: App, level: int | None) -> None:
     Example:
       holdfast operator feature-level raise
     """
-    with app.grpc_client() as client, _explaining_old_leader():
+    with app.grpc_client() as client:
         wanted = level or NEWEST_LEVEL
         if not app.shows_requests:
             with app.preparing(client) as reader, suppress(PermissionDenied):  # the leader checks the level too
@@ -78,18 +74,6 @@ def _check_leader_support(support: Mapping[str, Any], level: int) -> None:
             f"the feature level cannot be raised to {level}: {problems}. To raise it only as far as the leader"
             f" supports, pass -level={support['newest_level']}"
         )
-
-
-@contextmanager
-def _explaining_old_leader() -> Iterator[None]:
-    """Explain the error from a leader older than release 0.3.0, which lacks the feature level path."""
-    try:
-        yield
-    except NotFound, Unimplemented:
-        raise FailedPrecondition(
-            "the leader, or the node that was contacted, runs a release without feature levels, so the cluster is at"
-            " level 1: upgrade every node first"
-        ) from None
 
 
 def _show(app: App, data: Mapping[str, Any]) -> None:

@@ -35,9 +35,9 @@ _CONCLUSIONS = {
 def upgrade_check(app: App, config: str | None, *, ask: bool) -> None:
     """Check a running cluster before you upgrade it to this release.
 
-    Names the objects that each behaviour change affects, in all namespaces, and lists what could not be checked. It
-    changes nothing. Run it from the new installation on each node, with the node's user and environment.
-    Under sudo, use -ask: sudo logs the arguments and the variables that it is given.
+    Names the stored objects and settings that this release treats differently, in all namespaces, and lists what could
+    not be checked. It changes nothing. Run it from the new installation on each node, with the node's user and
+    environment. Under sudo, use -ask: sudo logs the arguments and the variables that it is given.
 
     The exit code is 1 if a node or a mount would stop serving, 2 if that could not be checked, and otherwise 0.
 
@@ -48,7 +48,7 @@ def upgrade_check(app: App, config: str | None, *, ask: bool) -> None:
     """
     overrides = {"token": _ask_for_token(app)} if ask else {}
     with app.quiet_client(namespace="", **overrides) as client:
-        report = check_upgrade(Survey(client, _review, config, app.environment))
+        report = check_upgrade(Survey(client, _review, config))
     app.show({"verdict": report.verdict, **asdict(report)}, lambda: _format(report))
     click.get_current_context().exit(_EXIT_CODES[report.verdict])
 
@@ -84,7 +84,4 @@ def _format(report: Report) -> str:
             gaps[gap].append(result.area + (" (required)" if result.is_required else ""))
     for gap, areas in gaps.items():
         lines += [f"Not checked: {plain(gap)}", f"      {', '.join(areas)}"]
-    if report.releases:
-        sections = ", ".join(f'"From {release}"' for release in report.releases)
-        lines += ["", f"See {sections} in docs/operations/upgrade-notes.md."]
     return "\n".join([*lines, _CONCLUSIONS[report.verdict]])

@@ -76,10 +76,10 @@ def find_missing_names(managed: ManagedCertificate) -> dict[str, Any]:
     if any(getattr(managed.policy, field) for field in _derive_names(certificate)):
         return {}
     request = parse_csr(managed.pending.request) if managed.pending else None
-    return find_imported_names(certificate, request, managed.policy.issuer)
+    return _find_imported_names(certificate, request, managed.policy.issuer)
 
 
-def find_imported_names(
+def _find_imported_names(
     certificate: x509.Certificate, request: x509.CertificateSigningRequest | None, issuer: str
 ) -> dict[str, Any]:
     """Return a certificate's names as parameters, unless the last CSR or a policy without names accounts for them."""

@@ -18,7 +18,7 @@ const CORRECTED_LENGTH_MAX = 30;
 const PAGE_WEIGHTS = [
   [/^docs\/(operations\/|recipes\/)?README$/, 0.5],
   [/-untested$/, 0.6],
-  [/^CHANGELOG|^docs\/(advisories\/\d|operations\/upgrade-notes\/)/, 0.6],
+  [/^CHANGELOG/, 0.6],
   [/^docs\/(development\/|reference\/(api\/|commands))/, 0.7],
   [/^docs\/reference\//, 0.9],
 ];

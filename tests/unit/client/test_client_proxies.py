@@ -1,11 +1,8 @@
-"""Which proxy the variables select, and which of them the upgrade check reports."""
-
-from unittest import mock
+"""Which proxy the variables select."""
 
 import pytest
 
 from holdfast.client.transport.proxies import find_route
-from holdfast.client.upgrade.client_checks import client_variables
 
 URL = "https://vault.corp.invalid:8200"
 PROXY = "http://user:secret@proxy.invalid:3128"
@@ -51,13 +48,6 @@ def test_unusable_url_is_ignored_and_named() -> None:
     assert route.server is None
     assert "HTTPS_PROXY is ignored" in route.describe()
     assert find_route(URL, "", {"HTTPS_PROXY": PROXY, "HTTP_PROXY": unusable}).server
-
-
-@pytest.mark.parametrize("name", ["HTTPS_PROXY", "http_proxy", "NO_PROXY", "VAULT_PROXY_ADDR", "SSL_CERT_FILE"])
-def test_upgrade_check_names_a_variable_without_its_value(name: str) -> None:
-    (finding,) = client_variables(mock.Mock(environment={name: PROXY, "HTTP_PROXY": ""}))
-    assert name in finding
-    assert "secret" not in finding
 
 
 @pytest.mark.parametrize("url", [PROXY.replace("http", "HTTP"), f"{PROXY}/path", f"{PROXY}//"])

@@ -121,56 +121,6 @@ def test_change_log_names_each_change_of_a_release_once() -> None:
         assert not repeated([change[-80:] for change in changes])
 
 
-ADVISORY_PAGES = sorted(ROOT.glob("docs/advisories/[0-9]*.md"))
-SEVERITIES = ["critical", "high", "medium", "low"]
-ADVISORY_FIELDS = ["Severity", "Affected releases", "Precondition", "Effect", "How to check", "What to do"]
-
-
-def test_advisory_ids_are_unique_and_have_no_gaps() -> None:
-    ids = sorted(found for page in ADVISORY_PAGES for found in re.findall(r"(?m)^## (.*)", page.read_text()))
-    assert ids
-    assert ids == [f"HF-{number:03}" for number in range(1, len(ids) + 1)]
-
-
-@pytest.mark.parametrize("page", ADVISORY_PAGES, ids=lambda page: page.stem)
-def test_advisories_are_complete_and_listed(page: Path) -> None:
-    opening, *advisories = page.read_text().split("\n## ")
-    rows = []
-    severities = []
-    for advisory in advisories:
-        name, title, *_ = advisory.splitlines()
-        fields = dict(re.findall(r"(?m)^- \*\*(.+?):\*\* (\S.*)", advisory))
-        assert list(fields) == ADVISORY_FIELDS, name
-        assert fields["Severity"] in SEVERITIES, name
-        severities.append(fields["Severity"])
-        rows.append(f"| [{name}](#{name.lower()}) | {fields['Severity']} | {title.strip('*.')} |")
-    assert re.findall(r"(?m)^\| \[.*", opening) == rows
-    assert severities == sorted(severities, key=SEVERITIES.index), "put the most severe advisories first"
-    if "`upgrade-check`" in "".join(advisories):
-        assert "keep its output" in opening, "after the upgrade, upgrade-check omits the changes of earlier releases"
-    for index in (ROOT / "SECURITY.md", page.with_name("README.md")):
-        assert f"{page.name})" in index.read_text(), f"link to the page in {index.name}"
-
-
-def test_every_security_correction_links_to_an_advisory() -> None:
-    """`test_links_between_pages_resolve` checks that the advisories exist."""
-    link = r"\[HF-(\d+)]\(\.\./\.\./advisories/[\d.]+\.md#hf-\1\)"
-    rows = [
-        (f"{page.name}: {area}", links)
-        for page in tracked("docs/operations/upgrade-notes/*.md")
-        for area, links in re.findall(r"(?m)^\| (.+?) \|.*\| security\b([^|]*)\| (?:yes|no) \|$", page.read_text())
-    ]
-    assert rows
-    unlinked = [name for name, links in rows if not re.search(link, links)]
-    assert not unlinked, "write an advisory, name it in the correction's `advisories`, and run `make reference`"
-
-
-@pytest.mark.parametrize("page", tracked("docs/operations/upgrade-notes/*.md"), ids=lambda page: page.stem)
-def test_upgrade_notes_link_each_advisory_that_they_name(page: Path) -> None:
-    unlinked = re.sub(r"\[HF-(\d+)]\(\.\./\.\./advisories/[\d.]+\.md#hf-\1\)", "", page.read_text())
-    assert not re.findall(r"HF-\d+", unlinked)
-
-
 def command_lines(page: Path) -> Iterator[tuple[list[str], bool]]:
     """A page's `holdfast` and `holdfastd` commands without shell syntax, and whether each is in a code block.
 

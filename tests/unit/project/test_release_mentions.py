@@ -1,4 +1,4 @@
-"""The manual describes a new cluster of this release. Feature levels and old releases belong in the upgrade notes."""
+"""The manual describes a new cluster of this release. Feature levels and old releases belong on the upgrade's page."""
 
 import re
 from fnmatch import fnmatch
@@ -7,14 +7,15 @@ import pytest
 from support.checkout import ROOT, tracked
 from support.released import RELEASES
 
+from holdfast import __version__
+
 ABOUT_RELEASES = (
-    "docs/advisories/*",
     "docs/development/*",
     "docs/getting-started/install.md",  # lists the releases
-    "docs/operations/duplicate-keys.md",  # the remedy of an advisory
+    "docs/operations/duplicate-keys.md",  # repairs the data of earlier releases
     "docs/operations/upgrade*",
 )
-"""The pages whose subject is an upgrade, an advisory or development."""
+"""The pages whose subject is an upgrade or development."""
 
 USE_THE_TERM = (
     "docs/concepts/glossary.md",
@@ -47,7 +48,7 @@ def find_mentions(text: str, *, may_use_term: bool = False) -> list[str]:
     [
         ("It needs [feature\nlevel](upgrade.md#feature-level) 6.", ["feature\nlevel", "level 6"]),
         ("Releases up to 0.6.0.", ["0.6.0"]),
-        ("Allow 10.0.1.0/24 and 0.1.0.0/16, use the plugin v0.7.0, and [upgrade](upgrade-notes/from-0.6.0.md).", []),
+        ("Allow 10.0.1.0/24 and 0.1.0.0/16, use the plugin v0.7.0, and [upgrade](from-0.6.0.md).", []),
     ],
 )
 def test_mentions_are_found(text: str, expected: list[str]) -> None:
@@ -64,4 +65,11 @@ def test_task_and_concept_pages_mention_no_feature_level_or_old_release() -> Non
         and (found := find_mentions(text, may_use_term=name in USE_THE_TERM))
     }
     assert "docs/concepts/leases.md" in pages
-    assert not mentions, "move these facts to docs/operations/upgrade-notes.md"
+    assert not mentions, "move these facts to docs/operations/upgrade.md"
+
+
+def test_installation_page_lists_each_release_and_installs_this_version() -> None:
+    page = (ROOT / "docs/getting-started/install.md").read_text()
+    for release, commit in RELEASES.items():
+        assert f"| {release} | `{commit}` |" in page
+    assert set(re.findall(r"holdfast(?:_[a-z]+)?[-_:](\d+\.\d+\.\d+)", page)) == {__version__}
