@@ -85,9 +85,6 @@ def _backoff(settings: AgentSettings) -> Backoff:
 class Agent:
     """The agent. `config` says how to reach the cluster; its token is used if no auth method is configured.
 
-    like_vault: the connection settings as Vault Agent would read them. They replace `config` if the cluster that they
-    lead to is in Vault mode, unless `config` leads to one that is not.
-
     Raises one LocalError that lists `settings.problems` and every unusable template, auth method and TLS file, before
     any secret is read or any file is written.
     """
@@ -98,14 +95,11 @@ class Agent:
         config: ClientConfig,
         environment: Mapping[str, str],
         *,
-        like_vault: ClientConfig | None = None,
         clock: Callable[[], float] = elapsed_s,
         wall_clock: Callable[[], float] = _unix_s,
     ) -> None:
         self._settings = settings
         self._environment = environment
-        self._like_vault = None if like_vault == config else like_vault
-        self._vault_mode: bool | None = None
         self._clock = clock
         self._unix_offset_s = wall_clock() - clock()
         self._wakeup = ChangeSignal()
@@ -145,7 +139,6 @@ class Agent:
             stale_s=settings.stale_s,
             vault_timing=settings.vault_timing,
             backoff=backoff,
-            keeps_deleted=self._in_vault_mode,
             on_error=self._on_request_error,
         )
         self._secrets.stop_blocking()
@@ -162,7 +155,6 @@ class Agent:
             settings,
             backoff=backoff,
             clock=clock,
-            in_vault_mode=self._wait_for_vault_mode,
             wait_for=self._wait_for,
         )
         self._commands = Commands(settings.templates, self._command_environment, self._wakeup.set)
@@ -207,7 +199,6 @@ class Agent:
         with self._pid_file():
             try:
                 self._inherited = None if self._persistent is None else self._persistent.load()
-                self._select_cluster()
                 self._listen()
                 return self._until_stopped()
             finally:
@@ -348,7 +339,6 @@ class Agent:
             self._keep_token()
         self._has_token = self._token.input.state(self._clock()) <= State.STALE
         if self._has_token:
-            self._like_vault = None  # never change clusters after a login
             self._write_pending_sinks()
             self._render()
         self._run_commands()
@@ -356,15 +346,12 @@ class Agent:
             self._update_child(self._child)
 
     def _connect(self) -> bool:
-        """Select and trust the cluster, and take over a saved state. Return whether that is done."""
+        """Trust the cluster, and take over a saved state. Return whether that is done."""
         retry = self._connection_retry
         if retry.failures and self._clock() < retry.due_s:
             return False
-        retries_login = self._token.input.failures and self._token.input.due_s <= self._clock()
         try:
             with self._allow_interrupt():
-                if retry.failures or retries_login or not self._wants_token:
-                    self._select_cluster()
                 self._trust_node()
                 self._take_over()
         except HoldfastError as error:
@@ -493,51 +480,6 @@ class Agent:
         self._token.retry()
         previous.close()
 
-    # --- Vault mode
-
-    def _ask_vault_mode(self, config: ClientConfig) -> bool | None:
-        from holdfast.client.agent.vault_mode import ask_vault_mode
-
-        return ask_vault_mode(config, verify=not self._settings.skip_verify)
-
-    def _is_without_vault_mode(self, config: ClientConfig) -> bool:
-        from holdfast.client.agent.vault_mode import is_without_vault_mode
-
-        return is_without_vault_mode(config, verify=not self._settings.skip_verify)
-
-    def _select_cluster(self) -> None:
-        """Switch to Vault Agent's reading of the connection settings, if it leads to a cluster in Vault mode."""
-        if self._like_vault is None or (is_on := self._ask_vault_mode(self._like_vault)) is None:
-            return
-        config, self._like_vault = self._like_vault, None
-        if not is_on:
-            return
-        if config.targets != self._config.targets and self._is_without_vault_mode(self._config):
-            log.info("staying with %s, which is not in Vault mode", ", ".join(self._config.targets))
-            return
-        log.info("using %s, which is in Vault mode, as Vault Agent would", ", ".join(config.targets))
-        self._vault_mode = True
-        self._config = dataclasses.replace(config, wrap_ttl_s=0, token=self._config.token)
-        self._tls_files = TlsFiles(config)
-        self._replace_client(self._config, self._config.token)
-        self._needs_certificate = self._settings.skip_verify
-        if self._login is not None:
-            self._login.use(config)
-        if self._proxy is not None:
-            self._proxy.close()
-            self._listen()
-
-    def _in_vault_mode(self) -> bool:
-        """Return whether the agent's cluster is in Vault mode. Its first response holds until the agent restarts."""
-        if self._vault_mode is None:
-            self._vault_mode = self._ask_vault_mode(self._config)
-            if self._vault_mode is False and any(spec.wait_s for spec in self._settings.templates):
-                log.warning("template.wait is ignored, because the cluster is not in Vault mode")
-        return bool(self._vault_mode)
-
-    def _wait_for_vault_mode(self) -> bool:
-        return self._wait_for(self._in_vault_mode) if self._vault_mode is None else self._vault_mode
-
     # --- cache.persist
 
     def _owner(self) -> list[Any]:
@@ -658,7 +600,7 @@ class Agent:
     def _run_commands(self) -> None:
         """Start the commands of the changed files, once the secrets that change with them have arrived."""
         for spec in self._commands.collect():
-            if self._settings.exits and not self._settings.once and self._wait_for_vault_mode():
+            if self._settings.exits and not self._settings.once:
                 self._failed(TemplateFailed(f"the command for {spec.destination} failed."), 1)
         variables = self._outputs.variables
         is_wanted = self._files_changed or self._commands.can_start or variables != self._variables

@@ -73,7 +73,6 @@ class Outputs:
         *,
         backoff: Backoff,
         clock: Callable[[], float],
-        in_vault_mode: Callable[[], bool],
         wait_for: Callable[[Callable[[], None]], None],
     ) -> None:
         self._outputs = [
@@ -83,7 +82,6 @@ class Outputs:
         self._secrets = secrets
         self._settings = settings
         self._clock = clock
-        self._in_vault_mode = in_vault_mode
         self._wait_for = wait_for
         self._check_at_s = -math.inf
         self._extra_files = ExtraFiles()
@@ -176,13 +174,12 @@ class Outputs:
             is_wanted=any(output.rendering and output.extra_paths for output in outputs),
             is_settling=any(output.is_pending for output in self._outputs) and self._secrets.is_settling,
         )
-        waits = any(output.wait and output.rendering for output in outputs) and self._in_vault_mode()
         admitted = {}
         for output in outputs:
             output.is_held = False
             if output.rendering is None:
                 continue
-            is_stable = not waits or output.wait is None or output.wait.admits(output.rendering, self._clock())
+            is_stable = output.wait is None or output.wait.admits(output.rendering, self._clock())
             if is_stable and (admits_extra_files or not output.extra_paths):
                 admitted[output] = output.rendering
             else:

@@ -57,7 +57,6 @@ class Secrets:
     wall_clock: returns Unix time.
     news: called from any thread when a cycle has work.
     interval_s, renew_at, stale_s, vault_timing: as in AgentSettings.
-    keeps_deleted: returns whether the last value of a deleted secret stays in use. Called from any thread.
     on_error: called in a cycle with the error of each failed request.
     """
 
@@ -73,7 +72,6 @@ class Secrets:
         stale_s: float = STALE_S,
         vault_timing: bool = False,
         backoff: Backoff | None = None,
-        keeps_deleted: Callable[[], bool] = lambda: False,
         on_error: Callable[[HoldfastError], None] = lambda _: None,
     ) -> None:
         self._sources = Sources(
@@ -87,8 +85,6 @@ class Secrets:
         self._graph = Graph[Key, Secret](backoff or Backoff(min_s=RETRY_S), stale_s)
         self._clock = clock
         self._news = news
-        self._keeps_deleted = keeps_deleted
-        self._is_keeping_deleted = False
         self._on_error = on_error
         self._results: dict[Key, tuple[Request[Secret], Future[Value[Secret]]]] = {}
         self._is_blocking = True
@@ -348,8 +344,7 @@ class Secrets:
 
     def _send(self, key: Key, request: Request[Secret]) -> Future[Value[Secret]]:
         if request.renews is None:
-            is_in_use = self._graph.inputs[key].state(self._clock()) <= State.STALE
-            result = background.start(partial(self._fetch, key, is_in_use=is_in_use), self._news)
+            result = background.start(partial(self._sources.fetch, key), self._news)
         else:
             result = background.start(partial(self._sources.renew, request.renews), self._news)
         self._results[key] = request, result
@@ -358,14 +353,6 @@ class Secrets:
                 wait([result], SIGNAL_CHECK_S)
             self._collect(key)
         return result
-
-    def _fetch(self, key: Key, *, is_in_use: bool) -> Value[Secret]:
-        try:
-            return self._sources.fetch(key)
-        except NotFound:
-            if is_in_use:  # in the request's thread, because this may be a request too
-                self._is_keeping_deleted = self._keeps_deleted()
-            raise
 
     def _collect(self, key: Key) -> None:
         request, result = self._results[key]
@@ -379,7 +366,7 @@ class Secrets:
             self._graph.succeed(key, ignore_countdown(source.value, result.result()))
         except HoldfastError as error:
             self._graph.fail(key, error, self._clock())
-            if isinstance(error, NotFound) and not self._is_keeping_deleted:
+            if isinstance(error, NotFound):
                 source.withhold()
             self._on_error(error)
 

@@ -1,11 +1,11 @@
-"""Asks a cluster whether it is in Vault mode. This needs no token, so it can decide where the agent logs in."""
+"""Asks a cluster whether it is in Vault mode. This needs no token."""
 
 import contextlib
 from collections.abc import Iterator
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.client.transport.dialer import VAULT_MODE_HEADER, Dialer, is_holdfast
+from holdfast.client.transport.dialer import VAULT_MODE_HEADER, Dialer
 from holdfast.client.transport.http_tls import tls_context
 from holdfast.common.http import HttpError, Response
 
@@ -24,12 +24,6 @@ def ask_setting(header: str, config: ClientConfig, *, verify: bool) -> bool | No
         if header in response.headers or response.status == 200:
             return header in response.headers
     return None
-
-
-def is_without_vault_mode(config: ClientConfig, *, verify: bool) -> bool:
-    """Return whether Holdfast nodes respond, sealed or not, and none of them is in Vault mode."""
-    responses = list(filter(is_holdfast, _health_responses(config, verify=verify)))
-    return bool(responses) and not any(VAULT_MODE_HEADER in response.headers for response in responses)
 
 
 def _health_responses(config: ClientConfig, *, verify: bool) -> Iterator[Response]:

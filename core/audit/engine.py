@@ -33,7 +33,7 @@ DEVICE_FIELDS: Mapping[str, Field] = {
 
 _ENABLE_FIELDS = {
     **DEVICE_FIELDS,
-    "local": Boolean("A new performance secondary does not inherit the device. Only Vault mode returns it."),
+    "local": Boolean("A new performance secondary does not inherit the device. Only Vault's API returns it."),
 }
 
 
@@ -151,7 +151,7 @@ class AuditEngine:
         declared = self._devices.declared
         return Response(
             data={
-                path: _to_response(path, devices[path], is_declared=path in declared, like_vault=ctx.like_vault)
+                path: _to_response(path, devices[path], is_declared=path in declared, vault_api=ctx.vault_api)
                 for path in sorted(devices)
             }
         )
@@ -166,7 +166,8 @@ class AuditEngine:
             uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
             created=rfc3339(ctx.now),
             local=bool(ctx.data["local"]),
-            like_vault=ctx.like_vault or is_import,
+            vault_api=ctx.vault_api,
+            is_import=is_import,
         )
         check_feature_level(device, await view.feature_level())
         if path in self._devices.declared:
@@ -248,16 +249,16 @@ async def verify_lines(ctx: HandlerContext, view: StorageView) -> Response:
     )
 
 
-def _to_response(path: str, device: Device, *, is_declared: bool, like_vault: bool) -> Mapping[str, Any]:
+def _to_response(path: str, device: Device, *, is_declared: bool, vault_api: bool) -> Mapping[str, Any]:
     options = dict(device.options if device.written is None else device.written)
-    if "path" in options and not like_vault:
+    if "path" in options and not vault_api:
         options.setdefault("file_path", options.pop("path"))
     return {
         "type": device.type,
         "path": path,
         "description": device.description,
         "options": options,
-        "local": device.local or is_declared or not like_vault,
+        "local": device.local or is_declared or not vault_api,
         **({"declared": True} if is_declared else {"created_time": device.created}),
     }
 

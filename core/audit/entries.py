@@ -1,7 +1,7 @@
 """Audit entries: one line each for a request, a response or a node event.
 
-As in Vault, paths and parameter names are in plaintext, because the log is useless without them. Every string and
-number in the request and response, the token and its accessor are HMACs.
+As in Vault, paths and parameter names are in plaintext, because the log is useless without them. The token, its
+accessor and the values in the request and response are HMACs, except for the numbers in `VaultFields.numbers`.
 """
 
 from functools import lru_cache
@@ -16,7 +16,7 @@ class AuditCaller(Redacted, frozen=True):
     """The caller as recorded in a request's entries, with the token and its accessor hashed.
 
     json: the encoded `auth` object. It is half of each line, so it is cached with the token.
-    in_request: in Vault mode, the encoded members of `request` that describe the caller.
+    in_request: the encoded members of `request` that describe the caller.
     """
 
     token: str
@@ -26,7 +26,7 @@ class AuditCaller(Redacted, frozen=True):
 
 
 class VaultFields(msgspec.Struct, frozen=True, eq=False):
-    """The parts of an entry in Vault mode that are cached with the authorization decision (`vault_format.py`)."""
+    """The parts of an entry that are cached with the authorization decision (`vault_format.py`)."""
 
     operation: str
     """The effective operation: `create` if the target of a write does not exist."""
@@ -40,34 +40,12 @@ class VaultFields(msgspec.Struct, frozen=True, eq=False):
     """Vault's error for a missing target, if the route has its own."""
 
 
-def audit_caller(
-    *,
-    token: str = "",
-    accessor: str | msgspec.Raw = "",
-    display_name: str = "",
-    policies: tuple[str, ...] = (),
-    entity_id: str = "",
-    identity_policies: tuple[str, ...] = (),
-    namespace_id: str = "",
-) -> AuditCaller:
-    """Build and encode the caller part of an entry. namespace_id: the namespace of the token and of its policies."""
-    fields = {
-        "client_token": token,
-        "accessor": accessor,
-        "display_name": display_name,
-        "policies": policies,
-        "entity_id": entity_id,
-        "identity_policies": identity_policies,
-        **({"token_namespace": namespace_id} if namespace_id else {}),
-    }
-    return AuditCaller(token, policies, msgspec.Raw(msgspec.json.encode(fields)))
-
-
 Hashed = msgspec.Raw
 """The HMAC-hashed data of a response, encoded as JSON and cached for the audit entries of identical responses."""
 
 
-_ANONYMOUS = audit_caller()
+_ANONYMOUS = AuditCaller("", (), msgspec.Raw(b'{"token_type":"default"}'))
+_UNROUTED = VaultFields("", b"", b'{"allowed":true}', frozenset())
 
 
 class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,7 +63,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     response: the hashed response data.
     network_rule: the staged network rule that would have denied the request.
     effects: the effects that the request has besides that of its own path, as pairs of name and canonical path.
-    vault: None unless the entry has Vault's fields. The next five apply only then.
+    vault: what routing and authorization found out about the request.
     is_allowed: whether the request was authorized.
     phrase: Vault's text for the error. It is written as `error`, and the reason code as `error_code`.
     in_response: further encoded members of `response`.
@@ -112,10 +90,9 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     response: Any = None
     lease_id: str = ""
     wrap_info: Any = None
-    warnings: int = 0
     network_rule: str = ""
     effects: tuple[tuple[str, str], ...] = ()
-    vault: VaultFields | None = None
+    vault: VaultFields = _UNROUTED
     is_allowed: bool = True
     phrase: str = ""
     in_response: bytes = b""
@@ -131,20 +108,11 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
             return _ENCODER.encode(fields | {"event": self.operation, "data": self.data})
         if not self.about:
             self.about.append(_encode_request(self))
-        result = b""
-        if kind == "response":
-            if self.vault is not None:
-                result = b',"response":%b' % _encode_vault_response(self, self.vault)
-            elif type(self.response) is Hashed and not self.lease_id and self.wrap_info is None:
-                result = b',"response":{"data":%b,"warnings":%d}' % (self.response, self.warnings)
-            else:
-                result = b',"response":%b' % _ENCODER.encode(_response_fields(self))
+        result = b',"response":%b' % _encode_response(self) if kind == "response" else b""
         if self.effects:
             result += b',"effects":%b' % _ENCODER.encode([{"name": name, "path": path} for name, path in self.effects])
         if self.network_rule or self.error:
-            rejection = {"network_rule": self.network_rule, "error": self.error}
-            if self.vault is not None:
-                rejection |= {"error": self.phrase, "error_code": self.error}
+            rejection = {"network_rule": self.network_rule, "error": self.phrase, "error_code": self.error}
             result += b"," + _ENCODER.encode({name: value for name, value in rejection.items() if value})[1:-1]
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
@@ -152,13 +120,8 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Return both lines of an allowed request whose response has only data, given the `start_of` each."""
         about = _encode_request(self)
         data = _ENCODER.encode(self.response)
-        rest = b',"warnings":0' if self.vault is None else self.vault.mount
-        return b"%b%b}" % (request_start, about), b'%b%b,"response":{"data":%b%b}}' % (
-            response_start,
-            about,
-            data,
-            rest,
-        )
+        response = b'%b%b,"response":{"data":%b%b}}' % (response_start, about, data, self.vault.mount)
+        return b"%b%b}" % (request_start, about), response
 
     def __repr__(self) -> str:
         return f"<AuditEntry {self.type} request_id={self.request_id!r}>"
@@ -183,10 +146,11 @@ def encode_address(address: str) -> bytes:
 
 def _encode_request(entry: AuditEntry) -> bytes:
     """Encode the members `node_id`, `auth` and `request`."""
+    results = entry.vault.policy_results if entry.is_allowed else b'{"allowed":false}'
     certificate = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
     fields: dict[str, Any] = {
         "node_id": entry.node_id,
-        "auth": entry.caller.json,
+        "auth": msgspec.Raw(b'%b,"policy_results":%b}' % (bytes(entry.caller.json)[:-1], results)),
         "request": {
             "id": entry.request_id,
             "operation": entry.operation,
@@ -199,30 +163,18 @@ def _encode_request(entry: AuditEntry) -> bytes:
             **({"headers": entry.headers} if entry.headers else {}),
         },
     }
-    if (vault := entry.vault) is None:
-        return _ENCODER.encode(fields)[1:-1]
     if entry.wrap_ttl_s:
         fields["request"]["wrap_ttl"] = entry.wrap_ttl_s
     if entry.uri:
         fields["request"]["request_uri"] = entry.uri
-    results = vault.policy_results if entry.is_allowed else b'{"allowed":false}'
-    fields["auth"] = msgspec.Raw(b'%b,"policy_results":%b}' % (bytes(entry.caller.json)[:-1], results))
-    return b"".join((_ENCODER.encode(fields)[1:-2], entry.caller.in_request, vault.mount, b"}"))
+    return b"".join((_ENCODER.encode(fields)[1:-2], entry.caller.in_request, entry.vault.mount, b"}"))
 
 
-def _encode_vault_response(entry: AuditEntry, vault: VaultFields) -> bytes:
-    fields = _response_fields(entry)
-    del fields["warnings"]
-    if entry.response is None:
-        del fields["data"]
-    parameters = _ENCODER.encode(fields)[1:-1] + entry.in_response + vault.mount
-    return b"{%b}" % parameters.removeprefix(b",")
-
-
-def _response_fields(entry: AuditEntry) -> dict[str, Any]:
-    response: dict[str, Any] = {"data": entry.response, "warnings": entry.warnings}
+def _encode_response(entry: AuditEntry) -> bytes:
+    fields: dict[str, Any] = {} if entry.response is None else {"data": entry.response}
     if entry.lease_id:
-        response["secret"] = {"lease_id": entry.lease_id}
+        fields["secret"] = {"lease_id": entry.lease_id}
     if entry.wrap_info is not None:
-        response["wrap_info"] = entry.wrap_info
-    return response
+        fields["wrap_info"] = entry.wrap_info
+    members = _ENCODER.encode(fields)[1:-1] + entry.in_response + entry.vault.mount
+    return b"{%b}" % members.removeprefix(b",")

@@ -48,22 +48,21 @@ _ONLY_STRINGS = frozenset({str})
 class Hasher:
     """Computes HMACs of sensitive values. Equal values have equal hashes, and a holder of the key can check a guess.
 
-    Encoded parts of entries are cached by hasher, so it also has the settings on which their encoding depends.
-    vault_mode: entries have Vault's fields. keeps_accessors: some device records accessors in plaintext.
+    Encoded parts of entries are cached by hasher, so it also has the setting on which their encoding depends.
+    keeps_accessors: some device records accessors in plaintext.
     """
 
-    __slots__ = ("_keyed", "keeps_accessors", "vault_mode")
+    __slots__ = ("_keyed", "keeps_accessors")
 
-    def __init__(self, key: bytes, *, vault_mode: bool = False, keeps_accessors: bool = False) -> None:
+    def __init__(self, key: bytes, *, keeps_accessors: bool = False) -> None:
         self._keyed = KeyedHash(key)
-        self.vault_mode = vault_mode
         self.keeps_accessors = keeps_accessors
 
     @classmethod
-    def load(cls, key: bytes | None, *, vault_mode: bool = False, keeps_accessors: bool = False) -> Hasher:
+    def load(cls, key: bytes | None, *, keeps_accessors: bool = False) -> Hasher:
         """Return the hasher for the stored key. Raises BadRecord if the key is missing or damaged."""
         own_key, imported_salt = split_key(key)
-        return cls(imported_salt or own_key, vault_mode=vault_mode, keeps_accessors=keeps_accessors)
+        return cls(imported_salt or own_key, keeps_accessors=keeps_accessors)
 
     def hash(self, value: str) -> str:
         """Return "hmac-sha256:" and the hex digest, as Vault does, or "" for an empty value."""
@@ -106,9 +105,9 @@ class Hasher:
 
 
 @cache
-def hasher_loader(*, vault_mode: bool, keeps_accessors: bool) -> Callable[[bytes | None], Hasher]:
-    """Return `Hasher.load` with these settings. It is the same object each time, because it names a cached value."""
-    return partial(Hasher.load, vault_mode=vault_mode, keeps_accessors=keeps_accessors)
+def hasher_loader(*, keeps_accessors: bool) -> Callable[[bytes | None], Hasher]:
+    """Return `Hasher.load` with this setting. It is the same object each time, because it names a cached value."""
+    return partial(Hasher.load, keeps_accessors=keeps_accessors)
 
 
 def split_key(record: bytes | None) -> tuple[bytes, bytes]:

@@ -5,19 +5,11 @@ from collections.abc import Awaitable, Sequence
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.entries import AuditCaller, AuditEntry
-from holdfast.core.audit.trail import (
-    AuditContext,
-    describe_headers,
-    describe_uri,
-    hash_parameters,
-    hashed,
-    serial_number,
-)
+from holdfast.core.audit.trail import AuditContext, describe_headers, hash_parameters, hashed, serial_number
+from holdfast.core.audit.vault_format import request_uri
 from holdfast.core.request import Request, Response
 from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import AuditFailed
-
-_NO_NUMBERS = frozenset[str]()
 
 
 def encode_read(
@@ -38,6 +30,7 @@ def encode_read(
     hasher = context.hasher
     vault = context.vault
     assert hasher is not None, "a read without a hasher has no entries"
+    assert vault is not None, "cached with the hasher"
     assert context.namespace_path is not None, "set by the decision"
     scope = context.namespace_path.scope
     clear_parameters, clear_fields = context.clear_keys
@@ -56,8 +49,8 @@ def encode_read(
         caller=caller,
         data=request.data and hash_parameters(hasher, request.data, token, clear_parameters, vault),
         vault=vault,
-        uri=describe_uri(hasher, request, vault, clear_parameters) if request.headers else "",
-        response=hashed(hasher, response, clear_fields, _NO_NUMBERS if vault is None else vault.numbers),
+        uri=request_uri(hasher, request, vault, clear_parameters) if request.headers else "",
+        response=hashed(hasher, response, clear_fields, vault.numbers),
     )
     return entry.encode_pair(*starts)
 

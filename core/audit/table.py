@@ -1,9 +1,10 @@
 """The table of enabled audit devices: one record, `local/audit/devices`. Performance secondaries have their own."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 
 import msgspec
 
+from holdfast.common.spelling import is_near_miss
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.hashing import AUDIT_PREFIX
 from holdfast.core.plugin.fields import Boolean
@@ -91,6 +92,12 @@ def _read_switch(options: Mapping[str, str], name: str) -> bool | None:
     return value
 
 
+def _is_mistake(name: str, known: Set[str]) -> bool:
+    """Return whether an unknown option is a misspelled one, or asks for TLS that the device would not use."""
+    name = name.lower()
+    return "tls" in name or "ssl" in name or any(is_near_miss(name, other) for other in known)
+
+
 def new_device(
     types: Mapping[str, AuditDeviceType],
     *,
@@ -100,11 +107,13 @@ def new_device(
     uuid: str,
     created: str,
     local: bool = False,
-    like_vault: bool = False,
+    vault_api: bool = False,
+    is_import: bool = False,
 ) -> Device:
     """Validate a device's type and options without opening anything. Raises InvalidArgument.
 
-    like_vault: ignore unknown options, and use Vault's syslog tag by default.
+    vault_api: use Vault's syslog tag by default, and ignore an unknown option unless it looks like a mistake.
+    is_import: the same, but ignore every unknown option, as the source did.
     """
     if type_name not in types:
         available = ", ".join(sorted(types))
@@ -112,9 +121,13 @@ def new_device(
     written, options, accepted = dict(options), dict(options), types[type_name].options
     if "path" in options and "file_path" in accepted:  # Vault's older name for the option
         options.setdefault("file_path", options.pop("path"))
-    if like_vault and "tag" in accepted:
+    if (vault_api or is_import) and "tag" in accepted:
         options.setdefault("tag", "vault")
-    if not like_vault and not options.keys() <= {*accepted, *_SWITCHES, *_ONLY_VALUES}:
+    known = {*accepted, *_SWITCHES, *_ONLY_VALUES}
+    unknown = options.keys() - known
+    if vault_api:
+        unknown = {name for name in unknown if options[name] and _is_mistake(name, known)}
+    if unknown and not is_import:
         raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
     switches = {name: _read_switch(options, name) for name in _SWITCHES}
     for name, value in _ONLY_VALUES.items():

@@ -12,8 +12,9 @@ from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, has_many_values, is_expensive_value, loads
 from holdfast.core.audit import vault_format
 from holdfast.core.audit.broker import AuditBroker, AuditSource
-from holdfast.core.audit.entries import AuditCaller, AuditEntry, Hashed, VaultFields, audit_caller
+from holdfast.core.audit.entries import AuditCaller, AuditEntry, Hashed, VaultFields
 from holdfast.core.audit.hashing import AS_ONE_HASH, KEY_PATH, UNAUTHENTICATED, Hasher, hasher_loader
+from holdfast.core.audit.vault_format import describe_caller, request_uri
 from holdfast.core.mounts.built_in import built_in_mounts
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.scope import ROOT
@@ -24,7 +25,6 @@ from holdfast.core.policy.acl import Decision
 from holdfast.core.request import URI_HEADER, AuditedHeader, Operation, Request, Response, StoredJson
 from holdfast.core.request_data import canonical_json, is_prepared
 from holdfast.core.tokens import TokenEntry
-from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -68,7 +68,7 @@ class AuditTrail:
     which is recorded together with the outcome before the response is sent.
     """
 
-    # Only Vault mode uses these, so they have defaults here and cost other requests nothing.
+    # A request with a cached decision needs none of these, so they have defaults here and cost it nothing.
     _found: MatchedPath | HoldfastError | None = None
     _mount: tuple[str, Mount] | None = None
     _grant: tuple[Operation, Decision | None, str] | None = None
@@ -147,20 +147,18 @@ class AuditTrail:
         """Return a new trail for a related request."""
         return AuditTrail(self._source, request, self._now, self._node_id)
 
-    async def prepare(self, txn: Transaction, *, vault_mode: bool | None = None) -> None:
-        """Load the enabled devices and the audit key, while the node is unsealed. vault_mode: if already read."""
+    async def prepare(self, txn: Transaction) -> None:
+        """Load the enabled devices and the audit key, while the node is unsealed."""
         self._noted_as_is = False
         self._audit_caller = self._vault = None
         self.effects = ()  # those of an earlier evaluation must not be cached with this one's decision
         self._broker = await self._source.current(txn)
         if self._broker.active:
-            if vault_mode is None:
-                vault_mode = await is_vault_mode(txn)
-            load = hasher_loader(vault_mode=vault_mode, keeps_accessors=self._broker.shows_accessors)
+            load = hasher_loader(keeps_accessors=self._broker.shows_accessors)
             self._hasher = await txn.parsed(KEY_PATH, load)
 
     async def note_route(self, txn: Transaction, found: MatchedPath | HoldfastError) -> None:
-        """Note the request's route and mount, which entries show in Vault mode. `namespace_path` must be set."""
+        """Note the request's route and mount, which entries show. `namespace_path` must be set."""
         place = self.namespace_path
         if self._hasher is None or place is None or place.missing:
             return
@@ -177,12 +175,12 @@ class AuditTrail:
         self._vault = None
 
     def note_grant(self, operation: Operation, decision: Decision | None = None, token_namespace: str = "") -> None:
-        """Note the effective operation, and the policy decision once it is known. Entries show them in Vault mode."""
+        """Note the effective operation, and the policy decision once it is known. Entries show them."""
         self._grant = (operation, decision, token_namespace)
         self._vault = None
 
-    def _vault_fields(self, hasher: Hasher) -> VaultFields | None:
-        if self._vault is None and hasher.vault_mode:
+    def _vault_fields(self) -> VaultFields:
+        if self._vault is None:
             operation, decision, token_namespace = self._grant or (self._request.operation, None, "")
             self._vault = vault_format.vault_fields(operation, self._found, self._mount, decision, token_namespace)
         return self._vault
@@ -206,7 +204,7 @@ class AuditTrail:
             self.clear_keys,
             None if self._hasher is None else self._caller(self._hasher),
             self.effects,
-            None if self._hasher is None else self._vault_fields(self._hasher),
+            None if self._hasher is None else self._vault_fields(),
         )
 
     def resume(self, audit_context: AuditContext) -> None:
@@ -371,20 +369,14 @@ class AuditTrail:
         at: datetime | None = None,
     ) -> AuditEntry:
         like = self._noted or self._like
-        vault = self._vault_fields(hasher) if hasher.vault_mode else None
-        if vault is not None:
-            if kind == "request":
-                self._is_allowed = not vault_format.is_denial(error)
-            logged = response and vault_format.with_tokens(response, self._request, self.issued_token)
-            outcome = vault_outcome(hasher, vault, error or logged, self.clear_keys[1], is_allowed=self._is_allowed)
-            if kind == "request" and self._is_allowed:
-                outcome = {}  # as in Vault, only a denial is an error of the request entry
-        elif response is not None:
-            outcome = response_fields(hasher, response, self.clear_keys[1])
-            if error is not None:
-                outcome["error"] = error.reason
+        vault = self._vault_fields()
+        if kind == "request":
+            self._is_allowed = not vault_format.is_denial(error)
+        if kind == "request" and self._is_allowed:
+            outcome = {}  # as in Vault, only a denial is an error of the request entry
         else:
-            outcome = {} if error is None else {"error": error.reason}
+            logged = response and vault_format.with_tokens(response, self._request, self.issued_token)
+            outcome = _outcome_fields(hasher, vault, error or logged, self.clear_keys[1], is_allowed=self._is_allowed)
         if like is not None and self._noted_as_is and self.issued_token is None:  # reuse the unchanged parts
             if like.error:
                 outcome = {"error": "", "phrase": ""} | outcome
@@ -401,18 +393,13 @@ class AuditTrail:
             ROOT, "/".join(part for part in (request.namespace, request.path) if part)
         )
         if self._hashed_data is None:
-            self._hashed_data = (self._hash_data(hasher),)
-        operation = request.operation.value
-        path = namespace_path.path
-        if vault is not None:
-            operation = vault.operation if like is None else like.operation  # search pairs the entries by it
-            path = vault_path(path, request.operation)
+            self._hashed_data = (self._hash_data(hasher, vault),)
         return AuditEntry(
             type=kind,
             time=rfc3339(at or self._now()),
             request_id=request.id,
-            operation=operation,
-            path=path,
+            operation=vault.operation if like is None else like.operation,  # search pairs the entries by it
+            path=_logged_path(namespace_path.path, request.operation),
             namespace_id=namespace_path.scope.id,
             namespace_path=namespace_path.scope.path,
             node_id=self._node_id,
@@ -426,15 +413,15 @@ class AuditTrail:
             effects=self.effects,
             vault=vault,
             wrap_ttl_s=request.wrap_ttl_s,
-            uri=describe_uri(hasher, request, vault, self.clear_keys[0]),
+            uri=request_uri(hasher, request, vault, self.clear_keys[0]) if request.headers else "",
             is_allowed=self._is_allowed,
             **outcome,
         )
 
-    def _hash_data(self, hasher: Hasher) -> Any:
+    def _hash_data(self, hasher: Hasher, vault: VaultFields) -> Any:
         if is_prepared(self._request):  # too many values to hash individually
             return hasher.hash(canonical_json(self._request))
-        return hash_parameters(hasher, self._request.data, self.token, self.clear_keys[0], self._vault)
+        return hash_parameters(hasher, self._request.data, self.token, self.clear_keys[0], vault)
 
     def _caller(self, hasher: Hasher) -> AuditCaller:
         """Return the caller part of an entry."""
@@ -446,8 +433,6 @@ class AuditTrail:
         """Return the caller part of a response entry. That of a login shows the new token."""
         if self.issued_token is None:
             return self._caller(hasher)
-        if not hasher.vault_mode:
-            return describe_caller(hasher, self._request.token, self.issued_token, self.identity_policies)
         auth = response.auth or {}
         issued = describe_caller(
             hasher, auth.get("client_token", ""), self.issued_token, auth.get("identity_policies") or ()
@@ -456,11 +441,7 @@ class AuditTrail:
 
 
 def hash_parameters(
-    hasher: Hasher,
-    data: dict[str, Any],
-    token: TokenEntry | None,
-    clear: Sequence[str],
-    vault: VaultFields | None = None,
+    hasher: Hasher, data: dict[str, Any], token: TokenEntry | None, clear: Sequence[str], vault: VaultFields
 ) -> Any:
     """Hash a request's parameters for its audit entries.
 
@@ -469,52 +450,36 @@ def hash_parameters(
     """
     if token is None:
         return _scrub_unauthenticated(hasher, data, clear)
-    scrubbed = _scrubbed(hasher, data, clear)
-    return scrubbed if vault is None else vault_format.reveal_numbers(scrubbed, data, vault.numbers)
+    return vault_format.reveal_numbers(_scrubbed(hasher, data, clear), data, vault.numbers)
 
 
-def vault_path(path: str, operation: Operation) -> str:
+def _logged_path(path: str, operation: Operation) -> str:
     """Return a request's path as Vault logs it: that of a list ends in "/"."""
     return f"{path}/" if operation is Operation.LIST and not path.endswith("/") else path
 
 
-def vault_outcome(
+def _outcome_fields(
     hasher: Hasher,
     vault: VaultFields,
     outcome: Response | HoldfastError | None,
     clear: Sequence[str],
     *,
-    is_allowed: bool = True,
+    is_allowed: bool,
 ) -> dict[str, Any]:
-    """Return the entry fields that describe a response or an error in Vault mode."""
+    """Return the entry fields that describe a response or an error."""
     if outcome is None:
         return {}
     if isinstance(outcome, HoldfastError):
         phrase = vault_format.error_phrase(outcome, vault, is_allowed=is_allowed)
         return {"error": outcome.reason, "phrase": phrase}
-    fields = response_fields(hasher, outcome, clear, vault.numbers)
+    fields = {
+        "response": hashed(hasher, outcome, clear, vault.numbers),
+        "lease_id": outcome.lease_id,
+        "wrap_info": _wrapping(hasher, outcome),
+    }
     if outcome.auth or outcome.warnings:
         fields["in_response"] = vault_format.describe_response(hasher, outcome)
     return fields
-
-
-def describe_caller(
-    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: tuple[str, ...], namespace_id: str = ""
-) -> AuditCaller:
-    """Build the caller part of an entry. entry: None if the token is not valid. namespace_id: the token's."""
-    if hasher.vault_mode:
-        return vault_format.vault_caller(hasher, token, entry, identity_policies, namespace_id)
-    if entry is None:
-        return audit_caller(token=hasher.hash(token))
-    return audit_caller(
-        token=hasher.hash(token),
-        accessor=hasher.accessor("accessor", entry.accessor),
-        display_name=entry.display_name,
-        policies=entry.policies,
-        entity_id=entry.entity_id,
-        identity_policies=identity_policies,
-        namespace_id=namespace_id,
-    )
 
 
 def describe_headers(hasher: Hasher, headers: Sequence[AuditedHeader]) -> dict[str, list[str]]:
@@ -524,11 +489,6 @@ def describe_headers(hasher: Hasher, headers: Sequence[AuditedHeader]) -> dict[s
         if name != URI_HEADER:
             described.setdefault(name, []).append(hasher.hash(value) if is_hashed else value)
     return described
-
-
-def describe_uri(hasher: Hasher, request: Request, vault: VaultFields | None, clear: Sequence[str]) -> str:
-    """Return the request's URI if the entry has one. clear: the parameters that are recorded in plaintext."""
-    return vault_format.request_uri(hasher, request, vault, clear) if request.headers and vault is not None else ""
 
 
 class _Prehashed(dict[str, Any]):
@@ -549,19 +509,7 @@ async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str
     return msgspec.structs.replace(response, data=_Prehashed(hashed=hashed_data), derived=None)
 
 
-def response_fields(
-    hasher: Hasher, response: Response, clear: Sequence[str], numbers: Set[str] = frozenset()
-) -> dict[str, Any]:
-    """Return the entry fields that describe a response."""
-    return {
-        "response": hashed(hasher, response, clear, numbers),
-        "lease_id": response.lease_id,
-        "wrap_info": _wrapping(hasher, response),
-        "warnings": len(response.warnings),
-    }
-
-
-def hashed(hasher: Hasher, response: Response, clear: Sequence[str], numbers: Set[str] = frozenset()) -> Any:
+def hashed(hasher: Hasher, response: Response, clear: Sequence[str], numbers: Set[str]) -> Any:
     """Return a response's hashed data. The result is `Hashed` if it is cached for identical responses.
 
     clear: the names of the fields that the audit log records in plaintext. numbers: the same for integers.
@@ -578,10 +526,7 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str], numbers: Se
         return cached
     if response.audit_as_one_hash and type(response.data) is not _Prehashed:
         return hasher.scrub(response.data, AS_ONE_HASH)
-    data = _scrubbed(hasher, response.data, clear)
-    if hasher.vault_mode:
-        return vault_format.reveal_numbers(data, response.data, numbers)
-    return data if response.auth is None else {"data": data, "auth": hasher.scrub(response.auth)}
+    return vault_format.reveal_numbers(_scrubbed(hasher, response.data, clear), response.data, numbers)
 
 
 def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str]) -> Any:

@@ -1,10 +1,10 @@
-"""The fields that audit entries have in Vault mode.
+"""The fields of audit entries that follow Vault's format.
 
-They are encoded once per token (`vault_caller`) and once per authorization decision (`VaultFields`), so that a cached
-request only joins bytes. An entry keeps Holdfast's own fields, and their order, on which audit search relies.
+They are encoded once per token (`describe_caller`) and once per authorization decision (`VaultFields`), so that a
+cached request only joins bytes. An entry keeps Holdfast's own fields, and their order, on which audit search relies.
 
-The `Hasher` carries the mode, so everything that is cached by hasher is kept apart. Only integers whose names the path
-declares as numeric parameters are readable.
+Less is readable than in Vault: only integers whose names the path declares as numeric parameters, and no credential in
+a token's metadata.
 """
 
 import base64
@@ -42,8 +42,8 @@ _TOKEN_NOT_FOUND = {
 """By route of the token store, the error that Vault logs for an unknown token."""
 
 
-def vault_caller(
-    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: Sequence[str], namespace_id: str
+def describe_caller(
+    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: Sequence[str], namespace_id: str = ""
 ) -> AuditCaller:
     """Build the caller part of an entry. entry: None if the token is not valid. namespace_id: the token's."""
     hashed_token = hasher.hash(token)
@@ -57,7 +57,7 @@ def vault_caller(
         policies=sorted({*entry.policies, *identity_policies}),
         token_policies=entry.policies,
         identity_policies=identity_policies,
-        metadata=entry.metadata,
+        metadata=_scrub_metadata(hasher, entry.metadata),
         entity_id=entry.entity_id,
         token_type=entry.type,
         token_ttl=entry.creation_ttl_s,
@@ -72,6 +72,13 @@ def vault_caller(
     )
     encoded = bytes(memoryview(_json(auth)))  # it is cached, and the encoder's result has spare capacity
     return AuditCaller(hashed_token, entry.policies, msgspec.Raw(encoded), in_request)
+
+
+def _scrub_metadata(hasher: Hasher, metadata: Mapping[str, str] | None) -> Mapping[str, str] | None:
+    """Return a token's metadata with `nonce` hashed. It lets anyone with an EC2 instance's identity document log in."""
+    if not metadata or "nonce" not in metadata:
+        return metadata
+    return {**metadata, "nonce": hasher.hash(metadata["nonce"])}
 
 
 def _issue_time(entry: TokenEntry) -> str:
@@ -183,12 +190,13 @@ def describe_response(hasher: Hasher, response: Response) -> bytes:
         token_ttl=auth.get("lease_duration"),
         display_name=entry and entry.display_name,
         token_issue_time=entry and _issue_time(entry),
+        metadata=_scrub_metadata(hasher, auth.get("metadata")),
         **{name: auth.get(name) for name in _PUBLIC_AUTH},
     )
     return _encode_fields(auth=issued, warnings=[hasher.hash(warning) for warning in response.warnings])
 
 
-_PUBLIC_AUTH = ("policies", "token_policies", "identity_policies", "metadata", "entity_id", "token_type", "num_uses")
+_PUBLIC_AUTH = ("policies", "token_policies", "identity_policies", "entity_id", "token_type", "num_uses")
 
 
 def with_tokens(response: Response, request: Request, issued: TokenEntry | None) -> Response:

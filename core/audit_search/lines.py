@@ -101,7 +101,7 @@ class Line(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def reason(self) -> str:
-        """The error's reason code. In Vault mode, `error` has Vault's phrase instead."""
+        """The error's reason code. A line without `error_code` is in the older format, whose `error` is the code."""
         return self.error_code or self.error
 
     @property
@@ -222,7 +222,7 @@ class Matcher:
         ):
             if value:
                 self._require(attribute, value, msgspec.json.encode(value))
-        if filter_.operation == "update":  # outside Vault mode, a write that creates is logged as an update
+        if filter_.operation == "update":  # in the older format, a write that creates is logged as an update
             self.needles.append(b'ate","path":')
             self._conditions.append(
                 lambda line: (

@@ -143,7 +143,7 @@ class Admission:
     async def locate(self, call: Call, txn: Transaction) -> Target:
         """Find the request's namespace and path. Raises PermissionDenied if a network rule denies it."""
         vault_mode = await is_vault_mode(txn)
-        await call.trail.prepare(txn, vault_mode=vault_mode)
+        await call.trail.prepare(txn)
         namespaces = await stored_namespaces(txn)
         place = namespaces.locate_request(call.request)
         return await self._target_at(call, txn, namespaces, place, vault_mode=vault_mode)
@@ -159,8 +159,7 @@ class Admission:
     ) -> Target:
         call.trail.namespace_path = place
         found = await self._find(call, txn, place, call.request.operation, vault_mode=vault_mode)
-        if vault_mode:
-            await call.trail.note_route(txn, found)
+        await call.trail.note_route(txn, found)
         is_guarded = call.kind is not CallKind.INTERNAL and await self.network.has_rules(txn, namespaces, place.scope)
         target = Target(call, txn, place, found, vault_mode, is_guarded)
         if is_guarded:
@@ -400,8 +399,7 @@ class Admission:
         operation = await self._effective_operation(txn, route, context)
         if route.is_binary:
             context = msgspec.structs.replace(context, operation=operation)
-        if target.vault_mode:
-            call.trail.note_grant(operation)
+        call.trail.note_grant(operation)
         return Admitted(target, token, route, context), operation
 
     def _routed(self, target: Target) -> Route:
@@ -440,8 +438,7 @@ class Admission:
             raise PermissionDenied(_NOT_ALLOWED, details=DENIED_BY_POLICIES)
         if outcome.decisions:
             self.decision_cache.on_authorized(token, self.runtime.now())
-            if target.vault_mode:
-                target.call.trail.note_grant(operation, outcome.decisions[0], token.scope.id)
+            target.call.trail.note_grant(operation, outcome.decisions[0], token.scope.id)
         if found is not None:
             await self.contexts.effects.enforce(target, found, outcome)
         return outcome

@@ -12,7 +12,8 @@ import msgspec
 
 from holdfast.core.audit.entries import AuditCaller
 from holdfast.core.audit.hashing import Hasher
-from holdfast.core.audit.trail import AuditContext, describe_caller
+from holdfast.core.audit.trail import AuditContext
+from holdfast.core.audit.vault_format import describe_caller
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.call import Admitted

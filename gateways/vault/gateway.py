@@ -169,12 +169,11 @@ class VaultGateway:
         """Return the response, or None if it was already streamed."""
         method = scope["method"]
         source = (scope, headers)
-        if VAULT_MODE.get():
-            if clean := clean_path(scope["raw_path"], path):
-                return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
-            if scope["query_string"] or headers.get("content_type") == "application/ocsp-request":  # as in Vault
-                uri = _location("", scope).decode("latin-1")
-                AUDITED_HEADERS.set((*AUDITED_HEADERS.get(), (URI_HEADER, uri, True)))
+        if VAULT_MODE.get() and (clean := clean_path(scope["raw_path"], path)):
+            return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
+        if scope["query_string"] or headers.get("content_type") == "application/ocsp-request":  # as in Vault
+            uri = _location("", scope).decode("latin-1")
+            AUDITED_HEADERS.set((*AUDITED_HEADERS.get(), (URI_HEADER, uri, True)))
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
             return await self._interceptor.serve(SNAPSHOT_ENTRY, call_from, source, stream, send)

@@ -321,20 +321,4 @@ def _body(content_type: str, body: bytes) -> dict[str, Any]:
             raise InvalidArgument("the body is neither JSON in UTF-8 nor a form", field="body") from None
     if text == b"null":  # the Go client sends this for no parameters
         return {}
-    bytes_max = request_bytes_max(body)
-    return parse_object(_replace_invalid_text(body) if VAULT_MODE.get() else body, empty_ok=True, bytes_max=bytes_max)
-
-
-_INVALID_BYTE = re.compile("[\udc80-\udcff]")
-_REPLACED_BYTES_MAX = 65_536
-"""Limits the time that one body can take. A body with more invalid bytes is rejected."""
-
-
-def _replace_invalid_text(body: bytes) -> bytes:
-    """Replace each byte that is not valid UTF-8 with U+FFFD, as Go's JSON decoder does."""
-    try:
-        body.decode()
-    except UnicodeDecodeError:
-        text = _INVALID_BYTE.sub("\ufffd", body.decode(errors="surrogateescape"), count=_REPLACED_BYTES_MAX)
-        return text.encode(errors="surrogateescape")
-    return body
+    return parse_object(body, empty_ok=True, bytes_max=request_bytes_max(body))

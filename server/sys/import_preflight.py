@@ -211,7 +211,7 @@ class PreflightPaths:
             description="",
             uuid="",
             created="",
-            like_vault=True,
+            is_import=True,
         )
 
     async def _connect(self, data: Mapping[str, Any]) -> None:

@@ -1,8 +1,7 @@
 """`holdfast agent` and `holdfast proxy`: keep a token and files with secrets up to date, and run a program."""
 
-import contextlib
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -33,6 +32,9 @@ _VARIABLES = {
     "namespace": ("NAMESPACE",),
 }
 """The environment variables that compete with each setting of the `vault` block."""
+
+_PORTLESS_URL = re.compile(r"(http(s?)://(?:\[.+\]|[^:/,]+))/?")
+"""Such a URL has its scheme's port, except in HOLDFAST_ADDR, which means the same to every command."""
 
 _OPTIONS = (
     click.option(
@@ -124,17 +126,15 @@ def _run(app: App, settings: AgentSettings, flags: Mapping[str, Any], log_name: 
     skip_verify = app.skips_verification(default=settings.skip_verify)
     for warning in (*settings.warnings, *[tls_skip_verify.WARNING] * skip_verify):
         (log.warning if log_settings.is_json else app.caution)(warning)
-    problems, like_vault = list(settings.problems), None
+    problems = list(settings.problems)
     try:
         client = _client_config(app, settings)
     except LocalError as error:
         problems.append(error.message)
         client = ClientConfig(token="unused")  # noqa: S106  (it only lets the rest be checked too)
-    with contextlib.suppress(LocalError):  # an invalid variable that the block overrides
-        like_vault = _client_config_like_vault(app, settings)
     once = settings.once or flags["exit_after_auth"]
     settings = replace(settings, once=once, skip_verify=skip_verify, problems=problems)
-    instance = Agent(settings, client, app.environment, like_vault=like_vault)
+    instance = Agent(settings, client, app.environment)
     if flags["check"]:
         app.print_message("The configuration is valid.")
         return 0
@@ -175,10 +175,11 @@ def _read(path: Path) -> str:
     return text
 
 
-def _client_config(app: App, settings: AgentSettings, ignored: Collection[str] = ()) -> ClientConfig:
-    """Return the connection settings. Flags override the `vault` block, which overrides the environment.
+def _client_config(app: App, settings: AgentSettings) -> ClientConfig:
+    """Return the connection settings, as Vault Agent reads them.
 
-    ignored: the block's settings that do not apply.
+    Flags override the environment, which overrides the `vault` block. A context replaces the environment, and the
+    block overrides it.
     """
     configured: dict[str, Any] = {
         name: Path(value) if name.endswith("_file") else value for name, value in settings.client.items()
@@ -187,21 +188,16 @@ def _client_config(app: App, settings: AgentSettings, ignored: Collection[str] =
         configured["ca_data"] = read_ca_directory(Path(settings.ca_directory))
         configured["ca_directory"] = Path(settings.ca_directory)
     flags = {name for name, value in app.settings.items() if value is not None}
-    overrides = {name: value for name, value in configured.items() if name not in {*flags, *ignored}}
+    variables = {} if app.context is not None else app.variables
+    in_environment = {name for name, names in _VARIABLES.items() if any(lookup(variables, one) for one in names)}
+    overrides = {name: value for name, value in configured.items() if name not in flags | in_environment}
     if app.follows(Difference.ADDRESS) and "addresses" not in overrides:
         from holdfast.client.cli.vault.settings import require_plain_address
 
         require_plain_address(app)
-    return app.config(**overrides)
-
-
-def _client_config_like_vault(app: App, settings: AgentSettings) -> ClientConfig:
-    """Return the connection settings of Vault Agent: variables override the block, and a URL has its scheme's port."""
-    if app.context is not None:
-        return _client_config(app, settings)
-    overridden = [name for name, variables in _VARIABLES.items() if any(lookup(app.variables, v) for v in variables)]
-    config = _client_config(app, settings, overridden)
-    written = app.settings.get("addresses") or lookup(app.variables, "ADDR") or settings.client.get("addresses", "")
-    if portless := re.fullmatch(r"(http(s?)://(?:\[.+\]|[^:/,]+))/?", written.strip()):
+    config = app.config(**overrides)
+    written = app.settings.get("addresses") or overrides.get("addresses") or lookup(variables, "ADDR")
+    is_own_variable = "addresses" not in flags and variables.get("HOLDFAST_ADDR")
+    if not is_own_variable and (portless := _PORTLESS_URL.fullmatch(written.strip())):
         return replace(config, addresses=f"{portless[1]}:{443 if portless[2] else 80}")
     return config

@@ -25,7 +25,6 @@ from holdfast.client.config import (
     RUN_IGNORED_VARIABLE,
     RUN_NAMESPACE_VARIABLE,
     VARIABLE_PREFIXES,
-    ClientConfig,
 )
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT, keep_token
@@ -140,7 +139,6 @@ def run(
             interval_s=INTERVAL_S,
             renew_at=RENEW_AT,
             backoff=BACKOFF,
-            keeps_deleted=partial(_in_vault_mode, app.config(), verify=not app.skips_verification()),
         )
 
         def read() -> dict[str, str]:
@@ -182,12 +180,6 @@ def _warn_of_overriding_variable(app: App, context: str) -> None:
     name = next(iter(values))
     target = f"the context {values[name]}" if name == CONTEXT_VARIABLE else f"that address, not the context {context}"
     app.caution(f"{name} is set, so the program's own `holdfast` commands use {target}.")
-
-
-def _in_vault_mode(config: ClientConfig, *, verify: bool) -> bool:
-    from holdfast.client.agent.vault_mode import ask_vault_mode
-
-    return ask_vault_mode(config, verify=verify) is True
 
 
 def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:

@@ -57,7 +57,7 @@ def test_every_request_is_audited_without_plaintext_values(running: Running, log
             if line["type"] != "event" and line["request"]["path"] == path
         ]
         for kind in ("request", "response"):
-            assert (kind, "update") in found
+            assert (kind, "create") in found
             assert (kind, "read") in found
     assert VALUE not in "".join(file.read_text() for file in logs.glob("*/audit*.log"))
     assert running.token not in "".join(file.read_text() for file in logs.glob("*/audit*.log"))

@@ -122,9 +122,7 @@ def test_batch_token_works_on_every_node_and_is_revoked_with_parent(running: Run
             client.logical.read("auth/token/lookup-self")
 
 
-def test_logs_and_audit_entries_contain_no_password_or_token(
-    running: Running, tmp_path: Path, vault_mode: bool
-) -> None:
+def test_logs_and_audit_entries_contain_no_password_or_token(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running, tmp_path)
     holdfast("audit", "enable", "file", f"file_path={tmp_path}/audit-{{node_id}}.log")
     holdfast("auth", "enable", "-path=audited", "userpass")
@@ -141,7 +139,7 @@ def test_logs_and_audit_entries_contain_no_password_or_token(
     assert made
     assert made[0]["auth"]["display_name"] == "audited-bob"
     assert made[0]["request"]["data"]["password"].startswith("hmac-sha256:")
-    assert any(line.get("error_code" if vault_mode else "error") == "UNAUTHENTICATED" for line in logins)
+    assert any(line.get("error_code") == "UNAUTHENTICATED" for line in logins)
     secrets = (PASSWORD, "a wrong guess", token)
     for secret in secrets:
         assert secret not in text

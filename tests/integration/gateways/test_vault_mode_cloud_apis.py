@@ -131,16 +131,14 @@ def test_higher_version_limit(root: Client, application: Aws | Azure, name: str,
     assert len(root.kv.get_metadata(name).versions) == (4 if applies else 2)
 
 
-@pytest.mark.mode_difference("audit entries", through=("aws", "azure"))
-def test_audited_denial(root: Client, application: Aws | Azure, name: str, tmp_path: Path, applies: bool) -> None:
+@pytest.mark.parametrize("probed_api", ["aws", "azure"])
+def test_audited_denial(root: Client, application: Aws | Azure, name: str, tmp_path: Path) -> None:
     root.logical.write(POLICY, {"policy": rule("secret/*", "deny")})
     root.logical.write("sys/audit/probe", {"type": "file", "options": {"file_path": str(tmp_path / "audit")}})
     assert not is_allowed(application.get, name)
     root.logical.delete("sys/audit/probe")
     errors = {entry.get("error") for entry in map(json.loads, (tmp_path / "audit").read_text().splitlines())}
-    assert errors & {"permission denied", "PERMISSION_DENIED"} == {
-        "permission denied" if applies else "PERMISSION_DENIED"
-    }
+    assert "permission denied" in errors
 
 
 @pytest.mark.mode_difference("Alias metadata", through=("azure",))

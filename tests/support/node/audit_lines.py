@@ -2,13 +2,21 @@
 
 import json
 
+import msgspec
+
 from holdfast.core.audit import AuditEntry
-from holdfast.core.audit.entries import audit_caller
+from holdfast.core.audit.entries import AuditCaller
 from holdfast.gateways.common.call import address_of
 
 
+def audit_caller(*, token: str = "", policies: tuple[str, ...] = (), **fields: object) -> AuditCaller:
+    """Build the caller part of an entry. fields: further members of `auth`."""
+    auth = {"client_token": token, "policies": policies, **fields}
+    return AuditCaller(token, policies, msgspec.Raw(msgspec.json.encode(auth)))
+
+
 def entry_of(line: bytes) -> AuditEntry:
-    """Decode a line of either form. In Vault mode, empty fields are omitted."""
+    """Decode a line."""
     said = json.loads(line)
     if said["type"] == "event":
         return AuditEntry(
@@ -39,10 +47,10 @@ def entry_of(line: bytes) -> AuditEntry:
             identity_policies=tuple(auth.get("identity_policies", ())),
         ),
         data=request.get("data"),
-        error=said.get("error", ""),
+        error=said.get("error_code", ""),
+        phrase=said.get("error", ""),
         response=response.get("data"),
         lease_id=response.get("secret", {}).get("lease_id", ""),
         wrap_info=response.get("wrap_info"),
-        warnings=response.get("warnings", 0),
         network_rule=said.get("network_rule", ""),
     )

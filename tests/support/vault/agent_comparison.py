@@ -59,15 +59,13 @@ class Case:
         return inputs != [BROKEN]
 
 
-def generate(seed: int, *, vault_mode: bool) -> Case:
+def generate(seed: int) -> Case:
     rng = random.Random(seed)
     fault = FAULTS[seed % len(FAULTS)]
     breaks_kv = fault in ("denied", "deleted") and rng.random() < 0.7
     is_early = rng.random() < 0.3
     healthy = ["kv1", "kv2", "renewed", "replaced", "certificate"]
     templates = [[BROKEN], *(rng.sample(healthy, rng.randint(1, 2)) for _ in range(rng.randint(3, 5)))]
-    if vault_mode and fault == "deleted" and breaks_kv and not is_early:
-        templates.append([BROKEN, "replaced"])
     rng.shuffle(templates)
     templates.append([ROTATED])
     return Case(

@@ -44,11 +44,10 @@ class Cluster:
     def secrets(self, **options: Any) -> Secrets:
         return Secrets(self.client, **self.clocks(), news=lambda: None, interval_s=300, renew_at=0.9, **options)
 
-    def agent(self, *templates: dict[str, Any], vault_mode: bool = False, **settings: Any) -> Agent:
+    def agent(self, *templates: dict[str, Any], **settings: Any) -> Agent:
         configuration = read(json.dumps({"template": templates, **settings}))
         with mock.patch("holdfast.client.agent.agent.Client", return_value=self.client):
             agent = Agent(configuration, ClientConfig(token="t"), {}, **self.clocks())
-        agent._vault_mode = vault_mode
         if agent._login is not None:
             agent._login.log_in = lambda _node: self.ask("login").auth
         return agent

@@ -162,7 +162,7 @@ async def test_aws_rejects_and_audits_an_invented_session_token_before_it_parses
     device = Lines()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     assert (await _untag(node, "invented", 150_000))["__type"] == "UnrecognizedClientException"
-    assert [json.loads(line)["error"] for line in device.lines] == ["UNAUTHENTICATED"] * 2
+    assert [json.loads(line)["error_code"] for line in device.lines] == ["UNAUTHENTICATED"] * 2
 
 
 async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> None:
@@ -202,7 +202,7 @@ async def test_a_follower_rejects_and_audits_without_forwarding(body: bytes, tok
     assert (await vault_json_response(node.core.handle, "POST", "secret/data/a", body, token=token))[0] == 403
     assert node.forwarder.forwarded == []
     entries = [json.loads(line) for line in device.lines]
-    assert [(entry["type"], entry["request"]["path"], entry["error"]) for entry in entries] == [
+    assert [(entry["type"], entry["request"]["path"], entry["error_code"]) for entry in entries] == [
         (kind, "secret/data/a", "UNAUTHENTICATED") for kind in ("request", "response")
     ]
 

@@ -243,53 +243,19 @@ def test_settings_behave_as_in_vault_agent(
     assert scenario(Agent(command, cluster, tmp_path)) == EXPECTED[scenario]
 
 
-@pytest.mark.mode_difference("agent's address", "agent's templates", through=())
-def test_mode_selects_the_address_and_the_effect_of_a_failed_command(
-    cluster: Running, tmp_path: Path, vault_mode: bool
+def test_variable_overrides_the_block_and_failed_command_stops_the_agent_with_the_mode_off(
+    cluster: Running, tmp_path: Path
 ) -> None:
     agent = Agent(HOLDFAST, cluster, tmp_path)
     agent.holdfast("kv put secret/modes a=old")
     config = template(SECRET.replace("/app", "/modes"), 'command = "exit 3"') + EXITS
-    cluster.set_vault_mode(enabled=vault_mode)
+    cluster.set_vault_mode(enabled=False)
     try:
-        with stub_http_server(lambda _: (200, b"{}")) as other:
-            in_file, in_variable = (other, agent.address) if vault_mode else (agent.address, other)
-            with agent.start(config, address=in_file, VAULT_ADDR=in_variable) as process:
-                eventually(lambda: agent.read() == "old", "the first rendering")
-                if vault_mode:
-                    assert process.wait(60) == 1
-                else:
-                    agent.holdfast("kv put secret/modes a=new")
-                    eventually(lambda: agent.read() == "new", "the agent continues")
+        with (
+            stub_http_server(lambda _: (200, b"{}")) as other,
+            agent.start(config, address=other, VAULT_ADDR=agent.address) as process,
+        ):
+            assert process.wait(60) == 1
+        assert agent.read() == "old"
     finally:
         cluster.set_vault_mode(enabled=True)
-
-
-def test_without_vault_mode_the_file_wins_and_wait_and_a_failed_command_have_no_effect(
-    cluster: Running, tmp_path: Path
-) -> None:
-    agent = Agent(HOLDFAST, cluster, tmp_path)
-    agent.holdfast("kv put secret/off a=old")
-    config = template(SECRET.replace("/app", "/off"), 'wait = "1h"\ncommand = "exit 3"') + EXITS
-    agent.holdfast("write sys/config/vault-mode enabled=false")
-    try:
-        with stub_http_server(lambda _: (200, b"{}")) as other, agent.start(config, VAULT_ADDR=other):
-            eventually(lambda: agent.read() == "old", "the first rendering")
-            agent.holdfast("kv put secret/off a=new")
-            eventually(lambda: agent.read() == "new", "the change is written at once")
-        assert "template.wait is ignored" in agent.read("stderr")
-    finally:
-        agent.holdfast("write sys/config/vault-mode enabled=true")
-
-
-def test_an_agent_does_not_leave_a_cluster_without_vault_mode_for_one_with_it(cluster: Running, tmp_path: Path) -> None:
-    agent = Agent(HOLDFAST, cluster, tmp_path)
-    health = json.dumps({"version": "1.16.0+holdfast.0.3.0"}).encode()
-    with (
-        stub_http_server(lambda _: (200, health)) as own,
-        agent.start(template(), address=own, VAULT_ADDR=agent.address) as process,
-    ):
-        eventually(lambda: "Vault mode" in agent.read("stderr"), "the agent selects a cluster")
-        assert f"staying with {own.removeprefix('http://')}" in agent.read("stderr")
-        process.terminate()
-    assert agent.read() == ""

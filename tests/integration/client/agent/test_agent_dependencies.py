@@ -141,8 +141,7 @@ def test_renewal_at_an_unreachable_database_is_retried(running: Running, databas
         assert secrets.secret("outage/creds/failing")["Data"] == login
 
 
-@pytest.mark.mode_difference("agent's deleted secrets", through=())
-def test_deleted_and_denied_secrets_are_reported(running: Running, tmp_path: Path, vault_mode: bool) -> None:
+def test_deleted_and_denied_secrets_are_reported(running: Running, tmp_path: Path) -> None:
     names = ("deleted", "denied", "healthy")
     (port,) = free_ports(1)
     value = '{{ (secret "secret/%s").Data.data.value }}'
@@ -155,7 +154,6 @@ def test_deleted_and_denied_secrets_are_reported(running: Running, tmp_path: Pat
     def get(path: str) -> requests.Response:
         return requests.get(f"http://127.0.0.1:{port}/agent/v1/{path}", timeout=60)
 
-    running.set_vault_mode(enabled=vault_mode)
     with running.client() as admin:
         for name in names:
             admin.kv.put(name, {"value": "1"})
@@ -166,12 +164,12 @@ def test_deleted_and_denied_secrets_are_reported(running: Running, tmp_path: Pat
             admin.kv.delete("deleted")
             policy += '\npath "secret/data/denied" { capabilities = ["deny"] }'
             admin.logical.write("sys/policies/acl/files", {"policy": policy})
-            states = ["stale" if vault_mode else "failed", "failed", "current"]
+            states = ["failed", "failed", "current"]
             health = {"current": False, "login": "current", "templates": states}
             eventually(lambda: get("health").json() == health, "both faults are reported")
             admin.kv.put("healthy", {"value": "2"})
             eventually(lambda: (tmp_path / "healthy").read_text() == "22", "the watch continues")
-            assert [(tmp_path / name).read_text() for name in names[:2]] == ["12" if vault_mode else "11", "11"]
+            assert [(tmp_path / name).read_text() for name in names[:2]] == ["11", "11"]
             assert get("health").status_code == 503
             metrics = get("metrics?format=prometheus").text
     assert 'holdfast_agent_template_current{template="1"} 0' in metrics

@@ -19,10 +19,8 @@ SEEDS = select_seeds(1)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_other_credentials_keep_working_without_more_reloads(seed: int, tmp_path: Path) -> None:
     """A seed has one configuration for each fault. They run concurrently, because they mostly wait."""
-    in_vault_mode = seed % 2 == 1
-    cases = [generate(seed * len(FAULTS) + offset, vault_mode=in_vault_mode) for offset in range(len(FAULTS))]
+    cases = [generate(seed * len(FAULTS) + offset) for offset in range(len(FAULTS))]
     with postgres() as database, running_cluster(1) as running:
-        running.set_vault_mode(enabled=in_vault_mode)
         groups = [
             [Trial(case, program, running, database, tmp_path) for program in ("vault", "holdfast", "run")]
             for case in cases
@@ -46,7 +44,7 @@ def test_other_credentials_keep_working_without_more_reloads(seed: int, tmp_path
 def test_unreachable_database_stops_no_other_credential(seed: int, tmp_path: Path) -> None:
     """For `make mutants-agent`. It runs few processes and counts no reloads, so a busy machine gives a verdict too."""
     numbers = range(seed * 3, seed * 3 + 3)
-    cases = [generate(number * len(FAULTS) + FAULTS.index("unreachable"), vault_mode=False) for number in numbers]
+    cases = [generate(number * len(FAULTS) + FAULTS.index("unreachable")) for number in numbers]
     with postgres() as database, running_cluster(1) as running:
         trials = [Trial(case, "holdfast", running, database, tmp_path) for case in cases]
         with ThreadPoolExecutor(len(trials)) as threads:

@@ -150,24 +150,23 @@ def test_rejections_cause_no_flood_of_logins(tmp_path: Path, *, is_valid: bool) 
 
 
 @pytest.mark.parametrize(
-    ("error", "in_vault_mode", "is_used"),
+    ("error", "is_used"),
     [
-        (Unavailable("down"), False, True),
-        (NotFound("deleted"), True, True),
-        (NotFound("deleted"), False, False),
-        (PermissionDenied("denied"), True, False),
-        (NamespaceLocked("locked"), True, False),
-        (FailedPrecondition("its key is disabled"), True, False),
-        (MISSING_KEY, True, False),
+        (Unavailable("down"), True),
+        (NotFound("deleted"), False),
+        (PermissionDenied("denied"), False),
+        (NamespaceLocked("locked"), False),
+        (FailedPrecondition("its key is disabled"), False),
+        (MISSING_KEY, False),
     ],
 )
 def test_last_good_value_is_used_until_its_limit(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, error: HoldfastError, *, in_vault_mode: bool, is_used: bool
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, error: HoldfastError, *, is_used: bool
 ) -> None:
     cluster = Cluster(**{"db/static": static("s"), "db/login": numbered_leases()})
     limits = {"static_secret_render_interval": "10s", "stale_secret_limit": "150s"}
     template = passwords(tmp_path / "a", "static", "login")
-    agent = cluster.agent(template, vault_mode=in_vault_mode, template_config=limits)
+    agent = cluster.agent(template, template_config=limits)
     settle(agent)
     cluster.answers["db/static"] = error
     cluster.run(agent, 20)
@@ -403,7 +402,7 @@ def test_exit_after_auth_sends_no_request_once_the_files_are_written(tmp_path: P
     assert (tmp_path / "ran").exists()
 
 
-@pytest.mark.parametrize("step", ["file", "sink", "wrapping", "mode", "certificate"])
+@pytest.mark.parametrize("step", ["file", "sink", "wrapping", "certificate"])
 def test_stalled_step_delays_no_renewal_and_is_reported(tmp_path: Path, step: str) -> None:
     answers = {"db/up": lease(90), RENEW: lease(90), RENEW_SELF: token(90), "sys/wrapping/wrap": static("")}
     cluster = Cluster(login=token(90), **answers)
@@ -421,14 +420,12 @@ def test_stalled_step_delays_no_renewal_and_is_reported(tmp_path: Path, step: st
         "file": mock.patch("os.fsync", stall),
         "sink": mock.patch("os.fsync", stall),
         "wrapping": mock.patch.dict(cluster.answers, {"sys/wrapping/wrap": stall}),
-        "mode": mock.patch.object(agent, "_ask_vault_mode", stall),
         "certificate": mock.patch("holdfast.client.agent.agent.trust_presented_certificate", stall),
     }
     with mock.patch("holdfast.client.agent.agent.Client", return_value=nullcontext(cluster.client)):
         settle(agent)
         (tmp_path / ("a" if step == "file" else "token")).unlink()
         agent._pending_sinks = list(agent._settings.sinks)
-        agent._vault_mode = None if step == "mode" else False
         agent._needs_certificate = step == "certificate"
         agent._outputs.check_all()
         with stalled[step]:

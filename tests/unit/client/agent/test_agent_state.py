@@ -17,7 +17,7 @@ from holdfast.client.agent.proxy.settings import PersistSettings
 from holdfast.client.agent.quiescence import Quiescence
 from holdfast.client.agent.settings import LogSettings, read
 from holdfast.client.cli.app import App
-from holdfast.client.cli.commands.agent import _client_config, _client_config_like_vault
+from holdfast.client.cli.commands.agent import _client_config
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 
@@ -80,25 +80,17 @@ def test_the_log_file_rotates_and_old_files_are_deleted(tmp_path: Path, max_file
 
 
 @pytest.mark.parametrize(
-    ("variables", "documented", "like_vault"),
-    [({}, "file:8200", "file:443"), ({"VAULT_ADDR": "http://variable"}, "file:8200", "variable:80")],
+    ("variables", "target"),
+    [
+        ({}, "file:443"),
+        ({"VAULT_ADDR": "http://variable"}, "variable:80"),
+        ({"VAULT_ADDR": "https://variable:8200"}, "variable:8200"),
+        ({"HOLDFAST_ADDR": "https://variable"}, "variable:8200"),
+    ],
 )
-def test_address_precedence_in_default_and_vault_mode(
-    variables: dict[str, str], documented: str, like_vault: str, tmp_path: Path
-) -> None:
+def test_variables_override_the_vault_block(variables: dict[str, str], target: str, tmp_path: Path) -> None:
     app, settings = App(variables, home=tmp_path), read(TEMPLATE % "" + 'vault { address = "https://file" }')
-    assert _client_config(app, settings).targets == (documented,)
-    assert _client_config_like_vault(app, settings).targets == (like_vault,)
-
-
-@pytest.mark.parametrize(("responses", "port"), [([None, True], 2), ([None, False], 1), ([None, None, None], 1)])
-def test_agent_retries_until_other_cluster_reports_its_mode(responses: list[bool | None], port: int) -> None:
-    first, second = (ClientConfig(f"127.0.0.1:{number}", token="t") for number in (1, 2))
-    agent = Agent(read(TEMPLATE % ""), first, {}, like_vault=second)
-    with mock.patch.object(agent, "_ask_vault_mode", side_effect=responses) as ask:
-        for _ in range(3):
-            agent._select_cluster()
-    assert (agent._client_config.targets, ask.call_count) == ((f"127.0.0.1:{port}",), len(responses))
+    assert _client_config(app, settings).targets == (target,)
 
 
 def test_an_agent_that_only_proxies_sleeps() -> None:

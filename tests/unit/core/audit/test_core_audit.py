@@ -64,8 +64,8 @@ async def test_request_and_outcome_are_recorded_without_a_sensitive_value() -> N
     await node.ask("read", "secret/data/x", id="r2", remote_address="10.0.0.1:99")
     kinds = [(entry.type, entry.request_id, entry.operation, entry.path, entry.error) for entry in device.entries]
     assert kinds == [
-        ("request", "r1", "update", "secret/data/x", ""),
-        ("response", "r1", "update", "secret/data/x", ""),
+        ("request", "r1", "create", "secret/data/x", ""),
+        ("response", "r1", "create", "secret/data/x", ""),
         ("request", "r2", "read", "secret/data/x", ""),
         ("response", "r2", "read", "secret/data/x", ""),
     ]
@@ -110,7 +110,7 @@ async def test_rejections_and_failures_are_recorded_with_their_reason() -> None:
         ("response", "UNAUTHENTICATED"),
         ("request", ""),
         ("response", "NOT_FOUND"),
-        ("request", "INVALID_ARGUMENT"),
+        ("request", ""),
         ("response", "INVALID_ARGUMENT"),
     ]
 

@@ -80,7 +80,7 @@ async def test_requests_are_audited_from_enable_to_disable(tmp_path: Path) -> No
     assert "hunter2" not in text
     assert "hfs.guess" not in text
     refused = [line for line in lines(path) if line.get("error")]
-    assert {line["error"] for line in refused} == {"UNAUTHENTICATED"}
+    assert {line["error_code"] for line in refused} == {"UNAUTHENTICATED"}
 
 
 async def test_audit_hash_matches_logged_value(tmp_path: Path) -> None:

@@ -12,13 +12,13 @@ from unittest import mock
 
 import msgspec
 import pytest
+from support.node.audit_lines import audit_caller
 from support.node.audit_search import audited_node, rule
 from support.node.core_node import CoreNode, RecordingAuditDevice
 from support.node.local_consensus import Fault
 from support.node.workers import node_with_workers
 
 from holdfast.core.audit import AuditBroker, AuditEntry
-from holdfast.core.audit.entries import audit_caller
 from holdfast.core.audit_search import log_files, scanner, unanswered
 from holdfast.core.audit_search.messages import Filter, GapReason, Query, Result, ScanJob, shift
 from holdfast.core.mounts.router import Paths, SystemMount

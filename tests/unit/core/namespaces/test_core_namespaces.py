@@ -441,7 +441,7 @@ async def test_an_audit_entry_names_the_namespace_and_the_path_in_it() -> None:
             await node.ask("list", path, namespace=namespace)
         for entry in device.entries[-2:]:
             request = json.loads(entry.encode())["request"]
-            assert (request["namespace"], request["path"]) == ({"id": id_, "path": "a/"}, "kv/metadata")
+            assert (request["namespace"], request["path"]) == ({"id": id_, "path": "a/"}, "kv/metadata/")
     with pytest.raises(NotFound):
         await node.ask("read", "x/y", namespace="nowhere")
     assert json.loads(device.entries[-1].encode())["request"]["path"] == "nowhere/x/y"
