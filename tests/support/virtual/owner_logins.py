@@ -11,6 +11,7 @@ import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.inputs.client_certificates import Authority
+from support.node.old_records import storing_without
 from support.samples.engines import KEYTAB
 from support.virtual.simulated_sites import Site
 
@@ -25,8 +26,6 @@ from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.jwt import JwtMethod, OidcMethod
 from holdfast.auth.userpass import UserpassMethod
-from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.transaction import Transaction
 
 CREDENTIAL = "the-holders-credential"
 
@@ -176,8 +175,8 @@ def replace_providers() -> Iterator[Callable[[], int]]:
 
 
 def below_level_8() -> AbstractContextManager[object]:
-    """Let every request store only what 0.8.0 stores."""
-    return mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_8))
+    """Store accounts, aliases and subscriptions as 0.8.0 did, without the times that tell two of one name apart."""
+    return storing_without("account_created", "assigned", "alias_assigned")
 
 
 class Holder:

@@ -1,4 +1,4 @@
-"""Idle mounts and namespaces cause no reads, and large tables and group memberships need feature level 2."""
+"""Idle mounts and namespaces cause no reads."""
 
 import secrets
 from collections.abc import Awaitable, Callable
@@ -6,20 +6,16 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.mount_index import MountIndex
-from holdfast.core.identity import membership
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import TABLE_BYTES_MAX, MountTable, new_mount
-from holdfast.core.namespaces import engine as namespaces_engine
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.sys import mounts as mounts_engine
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.proto.errors import FailedPrecondition, Sealed
-from holdfast.storage.feature_level import FeatureLevel
 
 
 class CountingKv(KvEngine):
@@ -115,40 +111,6 @@ async def test_the_index_reads_only_changed_tables_and_retains_nothing_while_sea
     with pytest.raises(Sealed):
         await index.tables()
     assert index._tables is None
-
-
-async def test_more_namespaces_need_feature_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(namespaces_engine, "NAMESPACES_MAX_AT_LEVEL_1", 1)
-    node = await CoreNode().bootstrap()
-    await set_level(node, min(FeatureLevel))
-    await node.ask("update", "sys/namespaces/a")
-    with pytest.raises(FailedPrecondition, match="over 1 namespaces needs feature level 2"):
-        await node.ask("update", "sys/namespaces/b")
-    await set_level(node, FeatureLevel.V0_3)
-    await node.ask("update", "sys/namespaces/b")
-
-
-async def test_more_groups_need_feature_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership, "GROUPS_OF_ENTITY_MAX_AT_LEVEL_1", 1)
-    node = await CoreNode().bootstrap()
-    await set_level(node, min(FeatureLevel))
-    members = {"member_entity_ids": [(await node.ask("update", "identity/entity", {"name": "ann"}))["id"]]}
-    await node.ask("update", "identity/group", members)
-    with pytest.raises(FailedPrecondition, match="over 1 groups needs feature level 2"):
-        await node.ask("update", "identity/group", members)
-    await set_level(node, FeatureLevel.V0_3)
-    await node.ask("update", "identity/group", members)
-
-
-async def test_more_mounts_need_feature_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mounts_engine, "MOUNTS_MAX_AT_LEVEL_1", 1)
-    node = await CoreNode().bootstrap()
-    await set_level(node, min(FeatureLevel))
-    await node.ask("update", "sys/mounts/secret/tune", {"description": "tuning adds no mount"})
-    with pytest.raises(FailedPrecondition, match="over 1 mounts needs feature level 2"):
-        await node.ask("update", "sys/mounts/more", {"type": "kv"})
-    await set_level(node, FeatureLevel.V0_3)
-    await node.ask("update", "sys/mounts/more", {"type": "kv"})
 
 
 def test_the_maximum_number_of_mounts_fits_in_a_table() -> None:

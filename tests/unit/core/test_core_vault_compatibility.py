@@ -4,12 +4,9 @@ import asyncio
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import (
     AlreadyExists,
-    FailedPrecondition,
     InvalidArgument,
     NotFound,
     Unimplemented,
@@ -104,16 +101,6 @@ async def test_a_token_is_shown_only_the_namespaces_that_its_policies_reach() ->
     created = await node.core.handle(node.request("update", "auth/token/create", {"policies": ["red"]}))
     visible = await node.ask("read", "sys/internal/ui/namespaces", token=created.auth["client_token"])
     assert visible["keys"] == ["", "red/"]
-
-
-@pytest.mark.parametrize(
-    ("path", "data"), [("sys/policies/acl/team/app", POLICY), ("sys/auth/token/tune", {"max_lease_ttl": "1h"})]
-)
-async def test_settings_that_older_nodes_would_miss_need_the_feature_level(path: str, data: dict[str, str]) -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_2)
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", path, data)
 
 
 async def test_the_token_method_rejects_settings_that_would_have_no_effect() -> None:

@@ -4,12 +4,10 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.ui.gateway import with_custom_headers
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument, Unauthenticated
 
 
 async def turn_on_vault_mode(node: CoreNode) -> None:
@@ -58,14 +56,11 @@ async def test_entities_are_counted_in_all_namespaces() -> None:
     assert await node.ask("read", "sys/internal/counters/entities") == {"counters": {"entities": {"total": 3}}}
 
 
-async def test_ui_header_is_validated_and_needs_feature_level_3() -> None:
+async def test_ui_header_is_validated() -> None:
     node = await CoreNode().bootstrap()
     for name, value in (("Content-Length", "1"), ("X-Note", "a\r\nSet-Cookie: b")):
         with pytest.raises(InvalidArgument):
             await node.ask("update", f"sys/config/ui/headers/{name}", {"values": [value]})
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="feature level 3"):
-        await node.ask("update", "sys/config/ui/headers/X-Note", {"values": ["a"]})
 
 
 async def test_ui_headers_do_not_replace_the_built_in_ones() -> None:

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode, RecordingAuditDevice
-from support.node.feature_levels import set_level
 from support.node.gateway import Meter
 from support.node.http_wire import connect, echo
 
@@ -14,8 +13,7 @@ from holdfast.core.audit.entries import encode_address
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.listener import Gateways
 from holdfast.gateways.vault.gateway import VaultGateway
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument
 
 CORS, HEADERS = "sys/config/cors", "sys/config/auditing/request-headers"
 
@@ -82,13 +80,6 @@ async def test_each_request_is_audited_with_its_own_headers_and_credentials_are_
     await node.ask("delete", f"{HEADERS}/x-trace")
     await send(node, "X-Trace: d")
     assert "x-trace" not in device.entries[-1].headers
-
-
-async def test_headers_cannot_be_audited_until_every_node_can_receive_them() -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, min(FeatureLevel))
-    with pytest.raises(FailedPrecondition, match="auditing request headers"):
-        await node.ask("update", f"{HEADERS}/X-Trace")
 
 
 def test_the_audit_log_has_the_address_and_the_port_in_separate_fields() -> None:

@@ -9,7 +9,6 @@ from unittest.mock import patch
 import msgspec
 import pytest
 from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
-from support.node.feature_levels import set_level
 from support.node.jobs import Counts
 from support.node.local_consensus import Fault, LocalConsensus
 from support.sample_plugins import binary as plugins
@@ -41,7 +40,6 @@ from holdfast.proto.errors import (
     Unavailable,
 )
 from holdfast.storage.batch import Batch, Precondition, Put
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -83,7 +81,6 @@ class Rig:
 
     async def start(self):
         await self.node.bootstrap()
-        await set_level(self.node, FeatureLevel.V0_4)
         txn = Transaction(self.node.consensus, self.barrier())
         for entry in self.entries:
             await catalog.register(txn, entry)
@@ -401,13 +398,6 @@ async def test_performance_secondary_runs_only_local_mounts(rig):
     with pytest.raises(FailedPrecondition, match="primary"):
         await rig.ask("read", "s/echo")
     assert (await rig.ask("read", "own/system"))["replication_state"] == 2
-
-
-@started
-async def test_plugin_mount_needs_feature_level_3(rig):
-    await set_level(rig.node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="binary plugin"):
-        await rig.ask("update", "sys/mounts/other", {"type": plugins.SECRETS})
 
 
 @started

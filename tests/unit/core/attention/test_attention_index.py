@@ -9,7 +9,6 @@ import pytest
 from support.node.attention import attention_paths, build_indexes, edit_mount, index_builder, indexed_names
 from support.node.core_node import CoreNode
 from support.node.engines import rotation_node
-from support.node.feature_levels import set_level
 from support.node.kv import KvNode, rule
 from support.node.local_consensus import written
 from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
@@ -22,7 +21,6 @@ from holdfast.core.plugin.helpers.candidate_index import COMPLETE
 from holdfast.engines import kv
 from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 PLAIN = {"data": {"key": "value"}}
@@ -196,15 +194,6 @@ async def test_restore_restarts_the_build(saved_after: int, restored_after: int)
     assert await attention_paths(node) == PATHS
     await build_indexes(builder)
     assert await indexed_names(node) == NAMES
-
-
-async def test_index_exists_only_from_level_5() -> None:
-    node = await node_with_expired("a")
-    builder = index_builder(node)
-    for level, names in ((FeatureLevel.V0_5, None), (FeatureLevel.V0_6, ["a"]), (FeatureLevel.V0_5, None)):
-        await set_level(node, level)
-        await build_indexes(builder)
-        assert await indexed_names(node) == names
 
 
 async def test_mount_is_indexed_once_it_has_grown() -> None:

@@ -8,14 +8,12 @@ from typing import Any
 import pytest
 from support.node.client_count import CountingNode
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.workers import node_with_workers
 
 from holdfast.core.client_count import collector, export, store
 from holdfast.core.client_count.collector import ClientCollector
 from holdfast.core.client_count.recorder import ClientRecorder
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument, PermissionDenied, Unavailable
 
 CONFIG, ACTIVITY = "sys/internal/counters/config", "sys/internal/counters/activity"
 MONTH_S = 31 * 86400
@@ -182,10 +180,3 @@ async def test_export_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     await node.clients.flush()
     with pytest.raises(InvalidArgument, match="select fewer months"):
         await node.ask("read", f"{ACTIVITY}/export", {"start_time": "1h"})
-
-
-async def test_counting_needs_feature_level_3() -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="counting clients"):
-        await node.ask("update", CONFIG, {"enabled": "enable"})

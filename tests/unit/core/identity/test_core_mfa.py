@@ -5,7 +5,6 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from support.node.core_node import CoreNode, request_id, run_due_work
-from support.node.feature_levels import set_level
 
 from holdfast.core.identity.mfa.factors import WAIT_S
 from holdfast.core.identity.mfa.logins import KEPT_S
@@ -19,7 +18,6 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
-from holdfast.storage.feature_level import FeatureLevel
 
 PASSWORD = "correct horse battery"
 
@@ -342,10 +340,8 @@ async def test_factors_are_deleted_or_merged_with_entity() -> None:
         await person.validate(waiting, person.code(1))
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
-async def test_a_factor_that_is_generated_during_a_merge_moves_to_the_surviving_entity(level: FeatureLevel) -> None:
+async def test_a_factor_that_is_generated_during_a_merge_moves_to_the_surviving_entity() -> None:
     person = await alice(enrolled=False)
-    await set_level(person.node, level)
     survivor = (await person.node.ask("update", "identity/entity", {"name": "ann"}))["id"]
     merge = {"from_entity_ids": [person.entity], "to_entity_id": survivor}
     await person.node.overlap(person.enrol(), person.node.ask("update", "identity/entity/merge", merge))

@@ -4,21 +4,17 @@ import json
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import NotFound
 
 
-@pytest.mark.parametrize(("level", "published_s"), [(FeatureLevel.V0_6, 600), (FeatureLevel.V0_7, 3600)])
-async def test_longer_ttl_of_earlier_tokens_is_remembered_from_level_6(level: FeatureLevel, published_s: int) -> None:
+async def test_longer_ttl_of_earlier_tokens_is_remembered() -> None:
     node = await CoreNode().bootstrap()
-    await set_level(node, level)
     await node.ask("update", "identity/oidc/key/default", {"algorithm": "EdDSA", "verification_ttl": 60})
     for ttl_s in (3600, 600):
         await node.ask("update", "identity/oidc/client/shop", {"id_token_ttl": ttl_s})
     await node.ask("update", "identity/oidc/key/default/rotate")
-    for seconds, count in ((published_s - 1, 3), (2, 2)):
+    for seconds, count in ((3600 - 1, 3), (2, 2)):
         node.time += seconds
         response = await node.respond("read", "identity/oidc/provider/default/.well-known/keys")
         assert len(json.loads(response.raw.body)["keys"]) == count

@@ -8,18 +8,15 @@ import jwt
 import pytest
 from support.node.audit_search import rule
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     AlreadyExists,
-    FailedPrecondition,
     InvalidArgument,
     NotFound,
     PermissionDenied,
     Unauthenticated,
 )
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def token_with(node: CoreNode, policy: str) -> str:
@@ -44,25 +41,6 @@ async def test_entity_alias_gives_a_token_the_policies_and_the_state_of_its_enti
     await node.ask("update", entity, {"disabled": True})
     with pytest.raises(PermissionDenied, match="disabled"):
         await node.auth(*again)
-
-
-@pytest.mark.parametrize(
-    ("path", "data"),
-    [
-        ("auth/token/roles/r", {"allowed_entity_aliases": "a"}),
-        ("auth/token/roles/r", {"path_suffix": "v1-x"}),
-        ("identity/entity/name/a/b", {}),
-        ("identity/group", {"name": "/a"}),
-        ("identity/oidc/scope/s", {"template": '{"nbf": {{time.now}}}'}),
-    ],
-)
-async def test_a_setting_that_older_nodes_would_misread_needs_level_3(path: str, data: dict[str, Any]) -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="feature level 3"):
-        await node.ask("update", path, data)
-    await set_level(node, FeatureLevel.V0_4)
-    await node.ask("update", path, data)
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])

@@ -9,12 +9,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from support.fakes.issuer import Issuer, issuer
 from support.node.audit_search import AuditedNode, audited_node, rule
-from support.node.feature_levels import set_level
 
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI
 from holdfast.client.cli.commands.access_analysis import format_path_access
-from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import PermissionDenied
 
 SUBJECT = "00u8f3kq1XbT2mZp75d7"
@@ -130,12 +128,6 @@ async def test_alias_that_is_given_to_another_person_loses_its_name(tmp_path: Pa
         (alias,) = (await node.ask("read", f"identity/entity/id/{carol['entity_id']}"))["aliases"]
         await node.ask("update", f"identity/entity-alias/id/{alias['id']}", {"name": "00uOther"})
         assert await name_of(node, carol) == "00uOther"
-
-
-async def test_claim_is_stored_only_from_level_8(tmp_path: Path, provider: Issuer) -> None:
-    async with sso_node(tmp_path, provider) as node:
-        await set_level(node, FeatureLevel.V0_8)
-        assert await name_of(node, await log_in(node, provider, email=ADDRESS)) == SUBJECT
 
 
 async def test_role_id_is_never_a_name(tmp_path: Path, provider: Issuer) -> None:

@@ -5,13 +5,11 @@ from itertools import pairwise
 import msgspec
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.leases import count_lease_records, issue_lease, lease_node, live_credentials
 from support.virtual.virtual_time import virtual
 
 from holdfast.core.leases import ended_tokens, store
 from holdfast.core.leases.expiration_manager import COUNT_S, RATE_PER_S
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keys import ancestors_of
 from holdfast.storage.transaction import Transaction
 
@@ -85,18 +83,6 @@ async def test_revoking_an_expired_lease_moves_it_ahead() -> None:
     assert await load(node, last) is None
     await step(node, len(ids))
     assert await count_lease_records(node) == 0
-
-
-async def test_level_4_has_only_the_queues_of_its_release() -> None:
-    node = await lease_node()
-    await set_level(node, FeatureLevel.V0_5)
-    await sweep_expired_tokens(node, ended_tokens.TOKENS + 1)
-    lease_id = (await issue_lease(node)).lease_id
-    await node.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": False})
-    entry = await load(node, lease_id)
-    assert entry.queue == entry.mount
-    await step(node)
-    assert node.jobs.observer.lengths["revoked_tokens"] == 1
 
 
 @pytest.mark.parametrize(("sync_s", "is_slowed"), [(0.001, False), (0.2, True)])

@@ -2,10 +2,8 @@
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def wrap(node: CoreNode, path: str) -> str:
@@ -33,11 +31,9 @@ async def test_only_earlier_tokens_under_the_prefix_are_revoked(route: str, path
     assert (response.data, response.warnings) == ({"revoked": 1}, ())
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_6])
-async def test_more_tokens_than_one_request_examines(level: FeatureLevel, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_more_tokens_than_one_request_examines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.core.leases.token_prefix_scan.AT_ONCE_MAX", 2)
     node = await CoreNode().bootstrap()
-    await set_level(node, level)
     tokens = [await wrap(node, "secret/data/db") for _ in range(5)]
     await node.ask("update", "sys/leases/revoke-prefix/secret")
     assert [await unwraps(node, token) for token in tokens] == [False] * 5

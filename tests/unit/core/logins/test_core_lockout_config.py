@@ -4,11 +4,9 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.auth.jwt.engine import JwtMethod
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import InvalidArgument, PermissionDenied, Unauthenticated
 
 PASSWORD = "long-password"
 
@@ -83,14 +81,6 @@ async def test_a_mount_without_lockout_rejects_the_settings(mount: str) -> None:
         await node.ask("update", f"{mount}/tune", {"user_lockout_config": settings})
 
 
-async def test_the_settings_need_a_feature_level_at_which_every_node_enforces_them() -> None:
-    node = await node_with()
-    await set_level(node, min(FeatureLevel))
-    await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 5}})
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 2}})
-
-
 async def approle_with(**lockout: Any) -> CoreNode:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/approle", {"config": {"user_lockout_config": lockout}})
@@ -149,10 +139,3 @@ async def test_approle_has_no_lockout_unless_it_is_configured(lockout: dict[str,
     node = await approle_with(**lockout)
     await fail_role(node, 6)
     await log_in_role(node)
-
-
-async def test_even_the_default_approle_lockout_needs_the_feature_level() -> None:
-    node = await approle_with()
-    await set_level(node, min(FeatureLevel))
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await node.ask("update", "sys/auth/approle/tune", {"user_lockout_config": {"lockout_threshold": 5}})

@@ -23,8 +23,6 @@ from support.virtual.simulated_sites import Site
 from holdfast.core.notifications import engine, receivers, transport
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.server.telemetry.notifications import NotificationCollector
-from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.transaction import Transaction
 
 APP = f"{SUBSCRIPTIONS}/app"
 ALL = '{ capabilities = ["create", "read", "update", "delete", "list", "sudo"] }\n'
@@ -194,12 +192,3 @@ async def test_number_of_subscriptions_is_limited(inbox: Inbox, site: Site) -> N
         with pytest.raises(FailedPrecondition, match="delete one"):
             await subscribe(site, "b", "team/")
     assert (await ask(site, "list", f"team/{SUBSCRIPTIONS}"))["keys"] == ["a"]
-
-
-@notified()
-async def test_nothing_is_stored_below_level_7(inbox: Inbox, site: Site) -> None:
-    with mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_7)):
-        with pytest.raises(FailedPrecondition, match="needs feature level 7"):
-            await subscribe(site)
-        with pytest.raises(FailedPrecondition, match="needs feature level 7"):
-            await site.write("sys/notifications/config", allowed_hosts=[HOST])

@@ -13,7 +13,6 @@ from support.samples.database import FakeDriver
 from support.samples.ldap import FakeDirectory
 from support.virtual.notified_sites import (
     MANAGE,
-    SUBSCRIPTIONS,
     Inbox,
     allow,
     ask,
@@ -31,9 +30,6 @@ from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.ldap import LdapEngine
-from holdfast.proto.errors import FailedPrecondition
-from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.transaction import Transaction
 
 DAY_S = 86_400
 SURVEY_S = 65
@@ -196,17 +192,6 @@ async def test_postponed_expiry_has_its_own_reminders(inbox: Inbox, site: Site) 
     await expire_in(20)
     assert await skip_days(inbox, site, 2.5) == {}
     assert pick((await skip_days(inbox, site, 11))["app"], "days") == ["7"]
-
-
-@notified()
-async def test_previous_feature_level_stores_no_new_field_or_type(inbox: Inbox, site: Site) -> None:
-    await add_issuer(site, 3)
-    with mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_8)):
-        await subscribe(site)
-        assert pick((await take(inbox))["app"], "type", "name") == ["attention/added -"]
-        for pattern in ("expiry/*", "database/rotate"):
-            with pytest.raises(FailedPrecondition, match="feature level 8"):
-                await site.write(f"{SUBSCRIPTIONS}/app", types=[pattern])
 
 
 @notified()

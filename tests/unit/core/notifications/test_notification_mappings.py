@@ -82,20 +82,6 @@ def test_user_without_a_mapping_gets_messages_until_a_later_one_is_deleted(metho
     run(test, method)
 
 
-def test_deletion_below_level_8_only_suspends() -> None:
-    async def test(inbox: Inbox, site: Site) -> None:
-        with below_level_8():
-            holder = await enable(site)
-            await holder.write_account("extra")
-            await subscribe(await log_in(site, holder))
-            await ask(site, "delete", holder.account)
-        assert (await ask(site, "read", APP))["warnings"] == [Loss.LOGIN.text]
-        await holder.write_account("extra")
-        assert await is_sent(inbox, site)
-
-    run(test)
-
-
 @pytest.mark.parametrize("name", ["ada", "lovelace"])
 def test_mapping_of_either_ldap_name_counts(name: str) -> None:
     async def test(inbox: Inbox, site: Site) -> None:
@@ -247,14 +233,10 @@ def test_next_leader_knows_that_a_plugins_user_was_deleted(level) -> None:
     run(test, PLUGIN, count=3, as_members=True)
 
 
-def test_plugins_user_that_is_locked_or_deleted_below_level_8_is_only_suspended() -> None:
+def test_plugins_user_that_is_locked_is_only_suspended() -> None:
     async def test(inbox: Inbox, site: Site) -> None:
         holder = await enable_plugin(site)
         await subscribe(await log_in(site, holder))
-        with below_level_8():
-            await ask(site, "delete", holder.account)
-            assert not await is_sent(inbox, site)
-            await holder.write_account("owner")
         await site.write(holder.account, token_policies=["owner", "locked"])
         assert not await is_sent(inbox, site)
         await site.write(holder.account, token_policies=["owner"], password="another password")

@@ -29,8 +29,6 @@ from holdfast.core.notifications.retries import Rejections, Result
 from holdfast.core.notifications.transport import read_response
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.telemetry.notifications import NotificationCollector
-from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.transaction import Transaction
 
 APP = f"{SUBSCRIPTIONS}/app"
 GAP = "app gap rejected"
@@ -320,24 +318,6 @@ async def test_410_of_a_replaced_url_pauses_nothing(inbox: Inbox, site: Site) ->
         await asyncio.sleep(1)
         await site.write(APP, url=f"{URL}/new")
         assert await inbox.take(8) == [written("a")]
-
-
-@notified()
-async def test_level_7_retries_a_410_and_stores_no_new_field(inbox: Inbox, site: Site) -> None:
-    with mock.patch.object(Transaction, "feature_level", mock.AsyncMock(return_value=FeatureLevel.V0_8)):
-        await reject(inbox, site, b"", 410)
-        await put(site, "a")
-        await asyncio.sleep(5)
-        shown = await ask(site, "read", APP)
-        assert (shown["state"], shown["updated_time"], len(inbox.attempts)) == ("failing", "", 3)
-        for path, data in (
-            (f"{APP}/skip", {}),
-            (APP, {"url": URL, "authorization": "Bearer a"}),
-            (APP, {"types": ["database/*"]}),
-            ("sys/notifications/config", {"proxied_hosts": ["receiver.test"]}),
-        ):
-            with pytest.raises(FailedPrecondition, match="needs feature level 8"):
-                await site.write(path, **data)
 
 
 @notified()

@@ -5,13 +5,11 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.sample_plugins.folder_engine import FolderEngine
 
 from holdfast.cluster.raft import admission
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 from holdfast.storage import folder_cache
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def node_with(engine: FolderEngine) -> CoreNode:
@@ -37,25 +35,6 @@ async def test_a_write_does_not_conflict_with_an_update_of_a_listed_record() -> 
     await node.ask("update", "f/add/a")
     await node.overlap(node.ask("update", "f/add/a"), node.ask("update", "f/total"))
     assert engine.evaluations == 1
-
-
-async def test_batches_have_no_ranges_below_feature_level_3() -> None:
-    node = await node_with(FolderEngine())
-    await set_level(node, FeatureLevel.V0_3)
-    await node.ask("update", "f/total")
-    await node.ask("update", "f/limited/a")
-    assert not any(batch.ranges for batch in node.consensus.proposed)
-
-
-async def test_a_listing_from_before_the_level_was_raised_is_repeated() -> None:
-    node = await node_with(engine := FolderEngine(turns=200))
-    await set_level(node, FeatureLevel.V0_3)
-    total = asyncio.ensure_future(node.ask("update", "f/total"))
-    while not engine.has_listed:  # noqa: ASYNC110
-        await asyncio.sleep(0)
-    await set_level(node, FeatureLevel.V0_4)
-    await node.ask("update", "f/add/a")
-    assert await total == {"total": 1}
 
 
 async def test_creations_conflict_only_at_the_count_limit() -> None:

@@ -21,8 +21,7 @@ from holdfast.core.pipeline.submission import REJECTED, Submission, sign
 from holdfast.engines.ssh import SshEngine
 from holdfast.proto.errors import NoSpace, OutcomeUnknown, PermissionDenied, Sealed, Unauthenticated, Unavailable
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel
+from holdfast.storage.batch import Batch
 from holdfast.storage.keyring import Keyring
 
 SECRET, PUT, LOGIN = "secret/data/db", {"data": {"a": 1}}, "auth/approle/login"
@@ -45,13 +44,6 @@ async def test_a_route_that_is_not_listed_is_forwarded_although_its_decision_is_
     await asyncio.gather(pair.follower.ask("delete", SECRET), return_exceptions=True)
     pair.follower.consensus.set_role(Role.FOLLOWER, leader_id="node-1")
     await pair.follower.ask("delete", SECRET)
-    assert (pair.outcomes, pair.forwarded) == ([], [SECRET])
-
-
-async def test_below_feature_level_3_a_follower_forwards() -> None:
-    pair = await Pair().start()
-    pair.leader.consensus.apply(Batch(puts=(Put(SEAL_KEY, bytes((FeatureLevel.V0_3,))),)))
-    await pair.follower.ask("update", SECRET, PUT)
     assert (pair.outcomes, pair.forwarded) == ([], [SECRET])
 
 

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.pki import pki
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome
@@ -22,7 +21,6 @@ from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import InvalidArgument, NotFound, NotLeader, PermissionDenied, Unauthenticated
 from holdfast.storage.batch import Batch
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 ALL = "create read update patch delete list"
@@ -183,15 +181,6 @@ async def test_a_merge_neither_lifts_a_denial_nor_extends_an_exemption(principal
             await node.ask("read", "secret/data/denied", token=user)
 
 
-async def test_a_merge_below_level_6_stores_no_name_that_older_nodes_would_ignore() -> None:
-    node = await start()
-    await set_level(node, FeatureLevel.V0_6)
-    await put(node, "a")
-    await node.ask("update", "secret/resource-policy/a", denial("user/bob"))
-    for user in await merged_users(node):
-        assert (await node.ask("read", "secret/data/a", token=user))["data"] == {"a": "b"}
-
-
 async def rename(node: CoreNode, auth: dict[str, Any], *names: str) -> None:
     for name in names:
         await node.ask("update", f"identity/entity/id/{auth['entity_id']}", {"name": name})
@@ -248,15 +237,6 @@ async def test_an_entity_can_be_renamed_past_the_limit_of_former_names() -> None
     assert not await is_denied(node, user, "user/name0")
     for name in ("name1", "ann", "bea"):
         assert await is_denied(node, user, f"user/{name}")
-
-
-async def test_a_rename_below_level_6_stores_no_name_that_older_nodes_would_ignore() -> None:
-    node = await start()
-    await set_level(node, FeatureLevel.V0_6)
-    await put(node, "a")
-    user = await login(node, "bob", rule("secret/*", ALL))
-    await rename(node, user, "robert")
-    assert not await is_denied(node, user, "user/bob")
 
 
 async def test_wildcard_in_not_principal_grants_no_exemption() -> None:

@@ -8,13 +8,12 @@ import pytest
 from support.clients.azure_in_process import new_vault
 from support.node import declared
 from support.node.attention import attention_paths
-from support.node.feature_levels import set_level
 from support.node.kv import KvNode, list_rule, rule
 from support.node.subscriptions import event_node
 from support.virtual.work_meter import WorkMeter
 
 from holdfast.core.pipeline.filtered_lists import filter_response
-from holdfast.core.plugin import FeatureLevel, Operation, Response
+from holdfast.core.plugin import Operation, Response
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.rules import read
 from holdfast.core.watch import Changed
@@ -61,14 +60,6 @@ async def page_through(node: KvNode, path: str, token: str, limit: int, **option
 def test_invalid_filter_is_rejected_with_its_line(text: str, problem: str) -> None:
     with pytest.raises(InvalidArgument, match=f"line 2, .*{problem}"):
         read(text)
-
-
-@pytest.mark.parametrize("template", ["{{ .key }}", ""])
-async def test_filter_needs_feature_level_5(template: str) -> None:
-    node = await KvNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_5)
-    with pytest.raises(FailedPrecondition, match="needs feature level 5"):
-        await node.create_token(list_rule("a/*", template))
 
 
 async def test_key_is_data_and_a_failing_template_hides_the_entry() -> None:

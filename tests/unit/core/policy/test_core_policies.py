@@ -9,7 +9,6 @@ from unittest import mock
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
@@ -18,14 +17,12 @@ from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import read
 from holdfast.core.tokens import TokenEntry, tokens_prefix
 from holdfast.proto.errors import (
-    FailedPrecondition,
     Inconsistent,
     InvalidArgument,
     NotFound,
     PermissionDenied,
     Unimplemented,
 )
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -307,7 +304,7 @@ async def test_policy_compiled_during_seal_is_not_cached(
     assert not policies._compiled
 
 
-async def test_a_policy_for_vaults_events_is_stored_once_every_node_can_parse_it() -> None:
+async def test_a_policy_for_vaults_events_is_stored() -> None:
     text = """
     path "secret/*" {
       comment = "for the operator"
@@ -322,9 +319,6 @@ async def test_a_policy_for_vaults_events_is_stored_once_every_node_can_parse_it
     assert {path: sorted(granted[path]) for path in paths} == paths
     written = await node.core.handle(node.request("update", "sys/policies/acl/app", {"policy": text}))
     assert not written.warnings
-    await set_level(node, FeatureLevel.V0_2)
-    with pytest.raises(FailedPrecondition, match="subscribe"):
-        await node.ask("update", "sys/policies/acl/other", {"policy": text})
 
 
 @pytest.mark.parametrize(

@@ -4,14 +4,13 @@ import itertools
 from typing import Any
 
 import pytest
-from support.node.feature_levels import set_level
 from support.node.leases import live_credentials
+from support.node.old_records import storing_without
 from support.node.removals import Company
 
 from holdfast.core.leases.times import TRIES_MAX
 from holdfast.core.tokens import store
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, PermissionDenied, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 ALL = {"revoke_created": True}
@@ -31,11 +30,10 @@ async def accepted(company: Company, entity_id: str, *tokens: str) -> list[bool]
     return [await company.accepts(token) for token in tokens]
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_8, FeatureLevel.V0_9])
-async def test_tokens_of_every_method_end_with_their_children_and_leases(level: FeatureLevel) -> None:
+@pytest.mark.parametrize("omitted", [(), ("entity_id",)], ids=["new leases", "leases without an owner"])
+async def test_tokens_of_every_method_end_with_their_children_and_leases(omitted: tuple[str, ...]) -> None:
     company = await Company.create()
     node = company.node
-    await set_level(node, level)
     await node.ask("update", "sys/auth/other", {"type": "userpass"})
     await node.ask("update", "auth/token/roles/as", {"allowed_entity_aliases": "bot"})
     first, second, bob = await company.hire("ann"), await company.hire("lee", "other"), await company.hire("bob")
@@ -49,7 +47,8 @@ async def test_tokens_of_every_method_end_with_their_children_and_leases(level: 
         await node.token_by("auth/token/create", {"type": "batch"}, token=parent),
         await node.token_by("auth/token/create/as", {"entity_alias": "bot"}, token=parent),
     ]
-    leases = [await company.lease(token) for token in tokens]
+    with storing_without(*omitted):
+        leases = [await company.lease(token) for token in tokens]
     await company.lease(bob["client_token"])
 
     preview = await company.send("preview", second["entity_id"])
@@ -67,9 +66,8 @@ async def test_tokens_of_every_method_end_with_their_children_and_leases(level: 
 async def test_leases_of_batch_logins_end_unless_they_are_too_old_to_record_their_owner() -> None:
     company = await Company.create()
     ann, bob = [(await company.hire(name, settings={"token_type": "batch"}))["client_token"] for name in ("ann", "bob")]
-    await set_level(company.node, FeatureLevel.V0_8)
-    old = await company.lease(ann)
-    await set_level(company.node, FeatureLevel.V0_9)
+    with storing_without("entity_id"):
+        old = await company.lease(ann)
     new, of_bob = await company.lease(ann), await company.lease(bob)
     assert (await company.send("preview", "ann"))["unknown_owner"] == {"batch_token_lease": 1}
     await company.remove("ann")
@@ -176,11 +174,11 @@ async def test_next_leader_finishes_a_removal_that_was_interrupted_at_any_write(
     for interrupted_at in itertools.count(1):
         company = await Company.create()
         node = company.node
-        await set_level(node, FeatureLevel.V0_8)  # only its token links a lease to the person
         await node.ask("update", "lease/config/down", {"ttl": "1h", "failures": 1})
         ann = await company.hire("ann")
-        await company.lease(ann["client_token"])
-        stuck = await company.lease(ann["client_token"], "down")
+        with storing_without("entity_id"):  # only its token links such a lease to the person
+            await company.lease(ann["client_token"])
+            stuck = await company.lease(ann["client_token"], "down")
         await company.send("start", "ann")
         propose, writes = node.consensus.propose, itertools.count(1)
 
@@ -211,10 +209,10 @@ async def test_next_leader_finishes_a_removal_that_was_interrupted_at_any_write(
 async def test_failing_revocation_is_reported_and_retried_also_after_a_repetition() -> None:
     company = await Company.create()
     node = company.node
-    await set_level(node, FeatureLevel.V0_8)
     await node.ask("update", "lease/config/r", {"ttl": "1h", "failures": 1})
     ann = await company.hire("ann")
-    await company.lease(ann["client_token"])
+    with storing_without("entity_id"):
+        await company.lease(ann["client_token"])
     for attempts in range(1, TRIES_MAX + 2):
         status = await company.remove("ann")
         (pending,) = status["pending_leases"]
@@ -307,10 +305,9 @@ class Creations:
             return False
 
 
-async def company_with_creations(level: FeatureLevel) -> tuple[Company, Creations, Creations]:
+async def company_with_creations() -> tuple[Company, Creations, Creations]:
     company = await Company.create()
     node = company.node
-    await set_level(node, level)
     await node.ask("update", "sys/namespaces/team")
     await node.ask("update", "sys/auth/approle", {"type": "approle"})
     await node.ask("update", ROLE)
@@ -318,12 +315,11 @@ async def company_with_creations(level: FeatureLevel) -> tuple[Company, Creation
     both = Creations(company, "ann"), Creations(company, "bob")
     for name, creations in zip(("ann", "bob"), both, strict=True):
         await creations.create((await company.hire(name))["client_token"])
-    await set_level(node, FeatureLevel.V0_9)
     return company, *both
 
 
 async def test_what_a_person_created_is_listed_and_revoked_only_on_request() -> None:
-    company, of_ann, of_bob = await company_with_creations(FeatureLevel.V0_9)
+    company, of_ann, of_bob = await company_with_creations()
     await company.remove("ann")
     preview = await company.send("preview", "ann")
     assert [(one["kind"], one["path"]) for one in preview["created"]] == [
@@ -343,7 +339,7 @@ async def test_what_a_person_created_is_listed_and_revoked_only_on_request() -> 
 
 
 async def test_repetition_continues_an_unfinished_revocation_of_creations() -> None:
-    company, of_ann, of_bob = await company_with_creations(FeatureLevel.V0_9)
+    company, of_ann, of_bob = await company_with_creations()
     await company.send("start", "ann", ALL)
     status = await company.remove("ann")
     assert (await of_ann.in_effect(), await of_bob.in_effect()) == ({False}, {True})
@@ -362,7 +358,8 @@ async def test_removal_of_a_person_who_returned_does_not_inherit_revoke_created(
 
 
 async def test_objects_that_record_no_creator_are_counted_as_unknown() -> None:
-    company, *_ = await company_with_creations(FeatureLevel.V0_8)
+    with storing_without("creators"):
+        company, *_ = await company_with_creations()
     preview = await company.send("preview", "ann")
     assert [one["kind"] for one in preview["created"]] == ["rotation"]
     assert preview["unknown_owner"] == {"access_key": 4, "orphan_token": 4, "secret_id": 4}
@@ -372,9 +369,8 @@ async def test_orphan_of_an_orphan_with_an_unknown_creator_is_unknown_too() -> N
     company = await Company.create()
     node = company.node
     ann = (await company.hire("ann"))["client_token"]
-    await set_level(node, FeatureLevel.V0_8)
-    old = await node.token_by("auth/token/create-orphan", token=ann)
-    await set_level(node, FeatureLevel.V0_9)
+    with storing_without("creators"):
+        old = await node.token_by("auth/token/create-orphan", token=ann)
     await node.token_by("auth/token/create-orphan", token=old)
     await node.token_by("auth/token/create-orphan")
     assert (await company.send("preview", "ann"))["unknown_owner"] == {"orphan_token": 2}

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode, request_id
-from support.node.feature_levels import set_level
 from support.node.local_consensus import LocalConsensus
 from support.node.stored_state import count_tokens
 
@@ -22,7 +21,6 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
-from holdfast.storage.feature_level import FeatureLevel
 
 ALL = 'path "*" { capabilities = ["create", "read", "update", "delete", "list"] }'
 
@@ -133,12 +131,8 @@ async def test_revoke_orphan_preserves_children(node: CoreNode) -> None:
 
 
 @pytest.mark.parametrize("head_start", range(12))
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
-async def test_every_child_that_is_acknowledged_during_revoke_orphan_becomes_an_orphan(
-    head_start: int, level: FeatureLevel
-) -> None:
+async def test_every_child_that_is_acknowledged_during_revoke_orphan_becomes_an_orphan(head_start: int) -> None:
     node = await CoreNode().bootstrap()
-    await set_level(node, level)
     await node.ask("update", "sys/policies/acl/all", {"policy": ALL})
     top = await make(node, policies=["all"])
     children = [await make(node, token=top)]

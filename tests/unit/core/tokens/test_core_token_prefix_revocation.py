@@ -3,13 +3,12 @@
 import asyncio
 import contextlib
 import random
+from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
 import pytest
-from support.node.core_node import CoreNode, request_id
-from support.node.feature_levels import set_level
-from support.node.local_consensus import Fault
+from support.node.core_node import CoreNode
 from support.node.workers import node_with_workers
 from support.seeds import sample_seeds
 
@@ -17,11 +16,9 @@ from holdfast.core.leases import token_prefix_revocation, token_prefix_scan
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.tokens import revoked_prefixes, tidy, tokens_prefix
-from holdfast.proto.errors import OutcomeUnknown, Overloaded, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.errors import Overloaded, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
-LEVELS = pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
 PASSWORD = "correct horse battery"
 
 
@@ -86,11 +83,9 @@ async def clean(node: CoreNode) -> None:
     assert not (await revoked_prefixes.load(txn.view(tokens_prefix(ROOT)))).prefixes
 
 
-@LEVELS
 @pytest.mark.parametrize("verb", ["revoke-prefix", "revoke-force"])
-async def test_only_tokens_under_the_prefix_are_revoked_and_counted(verb: str, level: FeatureLevel) -> None:
+async def test_only_tokens_under_the_prefix_are_revoked_and_counted(verb: str) -> None:
     node = await with_users("amy", "amyx")
-    await set_level(node, level)
     amy, other = await login(node, "amy"), await login(node, "amyx")
     told: Any = await node.ask("update", f"sys/leases/{verb}/auth/userpass/login/amy", {})
     assert told == {"revoked": 1}
@@ -100,17 +95,13 @@ async def test_only_tokens_under_the_prefix_are_revoked_and_counted(verb: str, l
     assert not await lives(node, other)
 
 
-@LEVELS
 @pytest.mark.parametrize("seed", sample_seeds(range(5), in_ci=2))
-async def test_validity_matches_a_model_whatever_the_clock_and_the_cleanup_do(level: FeatureLevel, seed: int) -> None:
+async def test_validity_matches_a_model_whatever_the_clock_and_the_cleanup_do(seed: int) -> None:
     draw, node = random.Random(seed), await with_roles(await CoreNode().bootstrap())
-    await set_level(node, level)
     tokens: dict[str, tuple[str, str, str]] = {}  # the role, the type and the parent of each token
     revoked: set[str] = set()
-    for step in range(80):
+    for _ in range(80):
         node.time += draw.uniform(-600, 600)
-        if step == 50:
-            await set_level(node, FeatureLevel.V0_4)
         action = draw.random()
         creators = [token for token in tokens if token not in revoked and tokens[token][1] == "service"]
         if action < 0.55:
@@ -132,11 +123,9 @@ async def test_validity_matches_a_model_whatever_the_clock_and_the_cleanup_do(le
     assert {token for token in tokens if not await lives(node, token)} == revoked != set()
 
 
-@LEVELS
 @pytest.mark.parametrize("others", [0, 10])
-async def test_token_that_is_created_during_the_revocation_is_revoked(level: FeatureLevel, others: int) -> None:
+async def test_token_that_is_created_during_the_revocation_is_revoked(others: int) -> None:
     node = await with_roles(await CoreNode().bootstrap())
-    await set_level(node, level)
     for _ in range(others):
         await create(node, "ab")
     chain = [await create(node, "a")]
@@ -211,43 +200,24 @@ async def test_pending_revocations_are_bounded(monkeypatch: pytest.MonkeyPatch) 
     await clean(node)
 
 
-async def test_interrupted_scan_below_level_3_is_finished_by_the_leader_or_by_a_retry() -> None:
+async def test_stored_job_of_an_interrupted_scan_is_finished() -> None:
+    """Data from below feature level 3 can have such a job."""
     node = await with_roles(await CoreNode().bootstrap())
-    await set_level(node, FeatureLevel.V0_3)
-
-    async def fail_next_write() -> None:
-        node.before_write(lose_write)
-
-    async def lose_write() -> None:
-        node.consensus.faults.append(Fault.NOT_LEADER)
-
-    for sequence, finish in enumerate(("leader", "retry")):
-        tokens = [await create(node, "a") for _ in range(10)]
-        node.before_write(fail_next_write)
-        with pytest.raises(OutcomeUnknown):
-            await revoke(node, "/a", request_id=request_id(sequence))
-        await (clean(node) if finish == "leader" else revoke(node, "/a", request_id=request_id(sequence, age_ms=1)))
-        assert not any([await lives(node, token) for token in tokens])
+    revoked, other = [await create(node, "a") for _ in range(10)], await create(node, "ab")
+    until = datetime.fromtimestamp(node.time + 1, UTC)
+    job = {"namespace": "", "prefix": "auth/token/create/a", "until": until, "after": ""}
+    txn = Transaction(node.consensus, node.barrier)
+    txn.put(f"{LEASES_PREFIX}/tokens-below/0123", msgspec.msgpack.encode(job))
+    await node.consensus.propose(txn.batch(), timeout_s=5)
+    node.time += 2
+    later = await create(node, "a")
+    await clean(node)
+    assert [await lives(node, token) for token in (*revoked, other, later)] == [False] * 10 + [True, True]
 
 
-async def test_level_2_stores_nothing_that_release_0_3_would_misread() -> None:
-    node = await with_roles(await CoreNode().bootstrap())
-    await set_level(node, FeatureLevel.V0_3)
-    await revoke(node, "/a")
-    await create(node, "a")
-    view = Transaction(node.consensus, node.barrier).view(tokens_prefix(ROOT))
-    assert await view.get("revoked-prefixes") is None
-    for name in await view.list("id"):
-        assert "generation" not in msgspec.msgpack.decode(await view.get(f"id/{name}") or b"")
-
-
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4, FeatureLevel.V0_5])
 @pytest.mark.parametrize("other_tokens", [0, 8])
-async def test_prefix_covers_other_spellings_and_logins_from_before_a_move(
-    level: FeatureLevel, other_tokens: int
-) -> None:
+async def test_prefix_covers_other_spellings_and_logins_from_before_a_move(other_tokens: int) -> None:
     node = await with_users("amy", "amy2")
-    await set_level(node, level)
     for _ in range(other_tokens):
         await node.token_by("auth/token/create", {"ttl": "1h"})
     tokens = [await login(node, name) for name in ("amy", "Amy", "amy2")]

@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.virtual.clusters import primary_and_secondary
 from support.virtual.virtual_time import virtual
 
@@ -19,7 +18,6 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
-from holdfast.storage.feature_level import FeatureLevel
 
 PATH = "auth/token/access-key"
 GLOBAL = {"policies": ["default"], "ttl": "1h", "all_regions": True, "no_parent": True}
@@ -111,15 +109,12 @@ async def test_cluster_local_properties_are_rejected(change: dict[str, Any]) -> 
     assert rejected.value.field in change
 
 
-async def test_key_needs_sudo_and_feature_level() -> None:
+async def test_key_needs_sudo() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/policies/acl/keys", {"policy": 'path "auth/token/*" { capabilities = ["update"] }'})
     token = await node.token_by("auth/token/create", {"policies": ["keys"]})
     with pytest.raises(PermissionDenied, match="sudo"):
         await node.ask("update", PATH, {"all_regions": True}, token=token)
-    await set_level(node, FeatureLevel.V0_4)
-    with pytest.raises(FailedPrecondition, match="feature level 4"):
-        await node.ask("update", PATH, GLOBAL)
 
 
 @virtual

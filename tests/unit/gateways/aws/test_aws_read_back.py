@@ -12,13 +12,11 @@ from botocore.exceptions import ClientError
 from support.clients.boto3_in_process import boto3_client
 from support.clients.cloud_read_back import NO_EFFECT, REJECTED, documented_exceptions, value_at, with_value
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.core.request import Request, Response
 from holdfast.engines.transit import TransitEngine
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.aws.replication import RECIPIENTS_PATH, STATUS_PATH
-from holdfast.storage.feature_level import FeatureLevel
 
 SERVICE = botocore.session.get_session().get_service_model("secretsmanager")
 EXCEPTIONS = documented_exceptions("aws-secrets-manager")
@@ -217,6 +215,3 @@ async def test_only_an_allow_may_have_elements_that_are_not_evaluated() -> None:
             await put(statement | {"Effect": "Deny"})
     with pytest.raises(ClientError, match="PublicPolicyException"):
         await put(ALLOW | {"Principal": "*", "Condition": {"Bool": {"aws:SecureTransport": "true"}}})
-    await set_level(node, FeatureLevel.V0_4)
-    with pytest.raises(ClientError, match="feature level 4"):
-        await put(ALLOW)

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from support.clients.azure_in_process import Azure, new_vault
 from support.node.attention import attention_items, edit_mount
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.node.jobs import LeaderJobs
 from support.vault_guarantees.objects import CREATE, DAYS, MOUNTS, SETTINGS, configure, unreadable
 
@@ -15,7 +14,6 @@ from holdfast.engines.kv import KvEngine, records
 from holdfast.engines.kv.versions import Attributes
 from holdfast.engines.transit import store
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def protected_vault() -> Azure:
@@ -38,16 +36,12 @@ async def grow(node: CoreNode, count: int, **attributes: Any) -> None:
 
 
 @pytest.mark.parametrize("kind", MOUNTS)
-async def test_setting_needs_sudo_and_the_feature_level(kind: str) -> None:
+async def test_setting_needs_sudo(kind: str) -> None:
     azure = await new_vault()
     await configure(azure.node)
     request = "update", SETTINGS[kind], {"azure_vault": True}
     with pytest.raises(PermissionDenied, match="sudo"):
         await azure.node.ask(*request, token=await azure.token({SETTINGS[kind]: ["update"]}))
-    await set_level(azure.node, FeatureLevel.V0_5)
-    with pytest.raises(FailedPrecondition, match="feature level 5"):
-        await azure.node.ask(*request)
-    await set_level(azure.node, FeatureLevel.V0_6)
     await azure.node.ask(*request, token=await azure.token({SETTINGS[kind]: ["update", "sudo"]}))
 
 

@@ -10,10 +10,8 @@ from cryptography import x509
 from support.clients.azure_in_process import new_vault
 from support.inputs.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.attention import attention_items, attention_paths
-from support.node.feature_levels import set_level
 from support.node.jobs import LeaderJobs
 
-from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.keyring import Key
 
@@ -94,7 +92,6 @@ async def test_generated_policies_for_three_years(seed):
     draw = random.Random(seed)
     azure = await new_vault()
     node = azure.node
-    await set_level(node, FeatureLevel.V0_5)
     await add_authority(node, draw.choice(["truncate", "err"]))
     jobs = LeaderJobs(node, node.engines)
     tracked = [await add_certificate(azure, draw, f"c{number}") for number in range(5)]
@@ -103,9 +100,6 @@ async def test_generated_policies_for_three_years(seed):
     reported = set()
     replacements = 0
     for day in range(5, 3 * 365 + 1, 5):
-        if day == 365:
-            await set_level(node, FeatureLevel.V0_6)
-            jobs.restart_periodic()
         await jobs.run_periodic(5 * DAY_S - 7200)
         renewed_at = node.time
         await jobs.run_periodic(7200)  # a version that is due at once would be replaced again
@@ -148,9 +142,6 @@ async def test_pending_certificate_exists_until_its_merge():
         assert not (await azure.ok("GET", f"/{folder}"))["value"]
     assert "web" in (await azure.node.ask("list", "pki/managed/certificates", {"pending": True}))["key_info"]
 
-    await set_level(azure.node, FeatureLevel.V0_5)
-    assert "feature level 5" in str(await azure("DELETE", "/certificates/web"))
-    await set_level(azure.node, FeatureLevel.V0_6)
     await azure.ok("DELETE", "/certificates/web")
     assert len((await azure.ok("GET", "/deletedcertificates"))["value"]) == 1
     assert await azure.ok("POST", "/deletedcertificates/web/recover") == pending

@@ -24,7 +24,6 @@ from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -315,13 +314,6 @@ def test_drill_reports_but_changes_no_server() -> None:
     run(test)
 
 
-@pytest.fixture(params=[True, False])
-def with_and_without_overrides(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """At feature level 1, a RESTORE entry cannot add a record."""
-    monkeypatch.setattr(compatibility, "applies_restore_overrides", lambda _level: request.param)
-
-
-@pytest.mark.usefixtures("with_and_without_overrides")
 def test_new_cluster_reports_its_external_mounts_until_dismissed() -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site, new: Site) -> None:
         new.cluster.shares = site.cluster.shares
@@ -336,7 +328,6 @@ def test_new_cluster_reports_its_external_mounts_until_dismissed() -> None:
     run(test, 2)
 
 
-@pytest.mark.usefixtures("with_and_without_overrides")
 def test_unreadable_lease_is_reported_and_hides_no_other() -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site) -> None:
         damaged = await issue(site)
