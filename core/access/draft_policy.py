@@ -190,7 +190,7 @@ class _Replay:
         if ROOT_POLICY in request.policies:
             return _UNCHANGED
         operations: tuple[Operation, ...] = (operation,)
-        if operation in _PUTS and route is not None:  # the log does not say whether the target existed
+        if operation in _PUTS and route is not None:  # the older log format has `update` for both
             may_create = needs_create(route.endpoint, route.spec, vault_mode=await is_vault_mode(self._txn))
             operations = _PUTS if may_create else (Operation.UPDATE,)
         verdict = await self._evaluate(request, routes, operations)

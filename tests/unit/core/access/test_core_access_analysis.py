@@ -236,7 +236,7 @@ async def test_draft_predicts_decisions_after_saving(tmp_path: Path) -> None:
         await node.write_policy("other", rule("secret/data/old/shared", "read"))
         token = (await log_in(node, "ann", "app", "other"))["client_token"]
         names = ("old/a", "old/shared", "same/a", "users/ann/a", "users/bob/a", "office/a")
-        requests = [("read", f"secret/data/{name}") for name in names] + [("list", "secret/metadata/same")]
+        requests = [("read", f"secret/data/{name}") for name in names] + [("list", "secret/metadata/same/")]
 
         async def allowed() -> set[str]:
             result = set()
@@ -317,7 +317,7 @@ async def test_a_draft_reports_a_changed_list_filter(
         await node.write_policy("app", rule("secret/metadata/*", "list", more=stored))
         await node.ask("list", "secret/metadata", token=(await node.create_token("app"))["client_token"])
         effect = await node.analyze("policy", name="app", policy="\n" + rule("secret/metadata/*", "list", more=draft))
-        assert (effect["requests"], changes(effect).get("list secret/metadata")) == (1, expected)
+        assert (effect["requests"], changes(effect).get("list secret/metadata/")) == (1, expected)
 
 
 async def test_a_write_is_unknown_if_only_a_create_or_only_an_update_would_change(tmp_path: Path) -> None:
@@ -327,7 +327,7 @@ async def test_a_write_is_unknown_if_only_a_create_or_only_an_update_would_chang
         for name in "ab":
             await node.ask("update", f"secret/data/{name}", SECRET, token=token)
         effect = await node.analyze("policy", name="app", policy=rule("secret/data/*", "update"))
-        assert changes(effect) == {"update secret/data/a": "unknown", "update secret/data/b": "newly_denied"}
+        assert changes(effect) == {"create secret/data/a": "unknown", "create secret/data/b": "newly_denied"}
 
 
 async def test_a_draft_applies_rules_on_the_canonical_route_of_a_request(tmp_path: Path) -> None:

@@ -227,7 +227,8 @@ async def test_deleted_unreadable_and_damaged_files_are_gaps(tmp_path: Path) -> 
         start = node.now
         expected = await read_numbered(node, 6)
         assert (await node.search(start=start))["complete"]
-        holding = {name: file for file in tmp_path.iterdir() for name in expected if f'"{name}"' in file.read_text()}
+        files = sorted(tmp_path.iterdir())
+        holding = {name: file for file in files for name in expected if f'"{name}"' in file.read_text()}
         holding["secret/data/n3"].unlink()
         result = await node.search(start=start, path="secret/*", limit=1)
         assert reasons(result) == [("node-1", "missing_entries")]

@@ -356,13 +356,13 @@ async def test_the_audit_log_has_both_paths_and_the_denials_but_no_previewed_wri
         assert not any(b"hunter2" in entry.encode() for entry in rig.audit.entries)
         return {(entry.operation, entry.path, entry.error) for entry in rig.audit.entries if entry.type == "response"}
 
-    always = {("update", "sys/kv/move", ""), ("update", "other/data/denied", "PERMISSION_DENIED")}
+    always = {("update", "sys/kv/move", ""), ("create", "other/data/denied", "PERMISSION_DENIED")}
     assert await audited(preview=True) == always
     assert await audited() == always | {
         ("list", "secret/metadata/app/", ""),
         ("read", "secret/metadata/app/a", ""),
         ("read", "secret/data/app/a", ""),
-        ("update", "other/data/a", ""),
+        ("create", "other/data/a", ""),
         ("delete", "secret/metadata/app/a", ""),
     }
 
