@@ -27,7 +27,6 @@ from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrim
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import NoLeader, NotLeader, OutcomeUnknown, Overloaded, Unavailable
-from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch, Precondition, RequestRecord
 
 _SHARED = FIRST_KEYS[Mode.PERFORMANCE]
@@ -120,11 +119,6 @@ class SharedWrites:
     @property
     def _is_above_primary_level(self) -> bool:
         return self._raft.state.feature_level > self._receiver.progress.primary_level
-
-    @property
-    def resumes_writes(self) -> bool:
-        """Whether every node of this cluster completes a half-committed write when it is retried."""
-        return compatibility.resumes_two_part_writes(self._raft.state.feature_level)
 
     async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
         """Wait until this node has every write that the primary acknowledged before the call.

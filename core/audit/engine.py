@@ -8,7 +8,6 @@ from uuid import UUID
 
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.core.audit import table
-from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.devices import AuditDevices, chain_key, enabled_devices
 from holdfast.core.audit.hashing import AUDIT_PREFIX, SALT_BYTES_MAX, Hasher, split_key
 from holdfast.core.audit.table import Device
@@ -19,7 +18,6 @@ from holdfast.core.plugin.forms import Objects, Options
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.audit_device import AuditDeviceType, chain_mac
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
-from holdfast.storage.feature_level import FeatureLevel
 
 VERIFY_MAX = 1000
 """The maximum number of lines in one verify request."""
@@ -169,7 +167,6 @@ class AuditEngine:
             vault_api=ctx.vault_api,
             is_import=is_import,
         )
-        check_feature_level(device, await view.feature_level())
         if path in self._devices.declared:
             raise AlreadyExists("the node's configuration declares an audit device at this path: choose another path")
         devices = table.decode(await view.get(table.TABLE_NAME))
@@ -213,14 +210,6 @@ class AuditEngine:
         if ctx.fields["device"] + "/" not in await self._enabled(view):
             raise NotFound("no audit device is enabled at this path: see sys/audit")
         return Response(data={"hash": Hasher.load(await view.get("key")).hash(ctx.data["input"])})
-
-
-def check_feature_level(device: Device, level: FeatureLevel) -> None:
-    """Raise FailedPrecondition if a node of an earlier release would ignore or reject an option of the device."""
-    if device.discards:
-        level.require(FeatureLevel.V0_7, "file_path=discard")
-    if device.line_options != LineOptions():
-        level.require(FeatureLevel.V0_4, "hmac_accessor=false or elide_list_responses=true")
 
 
 def untested_warnings(nodes: Sequence[str]) -> tuple[str, ...]:

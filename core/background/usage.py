@@ -2,7 +2,7 @@
 
 A scrape only reads the latest result. The survey counts storage keys without decrypting them where it can, and pauses
 after about a millisecond of work. Counters that every write maintains were rejected: they would make unrelated writes
-conflict, and older releases would not update them. Counts are updated from the changed keys. The records that may need
+conflict. Counts are updated from the changed keys. The records that may need
 attention are kept for as long as their folder is unchanged.
 """
 

@@ -1,7 +1,6 @@
 """The stored reports of inconsistent records, so that every node shows the same ones, also after a restart.
 
 A report ends when one of its records changes. If the problem remains, the next request that meets it reports it again.
-Earlier releases never read this prefix, so it needs no feature level.
 """
 
 import hashlib

@@ -37,7 +37,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     tokens: the storage prefix of that token's store.
     token_expires_at: the expiration of an owning batch token. `token` is then its parent, if any.
     auth_mount: the UUID of the auth method that issued an owning batch token. Disabling it revokes the lease.
-    entity_id: the entity of the owning token, or "". From feature level 8.
+    entity_id: the entity of the owning token, or "". Unset in data from below level 8.
     mount: the UUID of the issuing mount.
     mount_type, mount_path, mount_view, options: the mount's properties when the lease was issued.
     generation: the number of prefix revocations before the lease was issued.
@@ -45,7 +45,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     due: the time under which the lease is indexed for its next check or revocation attempt.
     tries: the number of failed revocation attempts.
     problem: the error class of the last failure, with the engine's explanation if it may be shown.
-    explicit: someone revoked the lease or its token, so it does not wait behind expired leases. From feature level 5.
+    explicit: someone revoked the lease or its token, so it does not wait behind expired leases.
     force: remove the lease even if the engine fails.
     unconfirmed_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can
         take effect (see `plugin/side_effects.py`). Until it is confirmed, the lease has a short provisional TTL.

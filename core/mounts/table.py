@@ -82,7 +82,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     identity_token_key: str = ""
     trim_request_trailing_slashes: bool = False
     granted_managed_keys: tuple[str, ...] = ()
-    """The UUIDs of the keys that an operator has added to `allowed_managed_keys`. Requires feature level 8."""
+    """The UUIDs of the keys that an operator has added to `allowed_managed_keys`."""
 
 
 class SpecialPaths(msgspec.Struct, frozen=True, kw_only=True):
@@ -135,13 +135,13 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Has no effect. Like the next field, it is stored because Terraform replaces a mount that reads back otherwise."""
     external_entropy_access: bool = False
     plugin: BinaryPlugin | None = None
-    """Set if `type` is BINARY_TYPE. Requires feature level 3."""
+    """Set if `type` is BINARY_TYPE."""
     was_moved: bool = False
-    """Tells lease count quotas to look for leases under other paths. Releases up to 0.4.0 do not set or keep it."""
+    """Tells lease count quotas to look for leases under other paths. Releases up to 0.4.0 did not set it."""
     former_paths: tuple[str, ...] = ()
-    """Where a transit mount was before (`moved_keys.py`). Releases up to 0.4.0 do not set or keep it."""
+    """Where a transit mount was before (`moved_keys.py`). Releases up to 0.4.0 did not set it."""
     local_aliases: bool = False
-    """Each cluster has its own entity aliases for this local auth mount. Requires feature level 6."""
+    """Each cluster has its own entity aliases for this local auth mount."""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""

@@ -35,7 +35,7 @@ class NetworkRule(msgspec.Struct, frozen=True, kw_only=True):
     staged: tuple[str, ...] | None = None
     description: str = ""
     created: datetime | msgspec.UnsetType = msgspec.UNSET
-    """Stored from feature level 7, for `merging.py`."""
+    """For `merging.py`. Unset in data from below feature level 7."""
 
     @property
     def role(self) -> str:

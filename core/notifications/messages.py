@@ -51,7 +51,7 @@ class AttentionItem(Redacted, frozen=True, kw_only=True):
     reason: Reason
     due: datetime | None
     name: str = ""
-    """See `Item.name`. Like the next fields, it is stored from feature level 8."""
+    """See `Item.name`."""
     reminder_days: int | None = None
     """The last reminder that has become due, as its number of days before `due`."""
     remaining_reason: Reason | None = None

@@ -17,8 +17,8 @@ class OwnerLogin(Redacted, frozen=True, kw_only=True):
     is_direct: bool = False
     """Whether it issued the owner's token itself, and not an ancestor. Vault's logins record too little to count."""
     account_created: datetime | UnsetType = UNSET
-    """`Account.created` of its user or role. Unset below feature level 8, where every account is `UNDATED`."""
+    """`Account.created` of its user or role. Unset in data from below level 8, where every account is `UNDATED`."""
     alias_assigned: datetime | UnsetType = UNSET
     """`Alias.assigned` of the alias through which a direct login got its entity."""
     is_deleted: bool = False
-    """Whether the leader has seen `Loss.PLUGIN_USER`. From level 8."""
+    """Whether the leader has seen `Loss.PLUGIN_USER`."""

@@ -1,4 +1,4 @@
-"""The stored records. They exist from feature level 7, and belong to one cluster and its DR secondaries.
+"""The stored records. They belong to one cluster and its DR secondaries.
 
 Requests write:
 local/notifications/destinations                      `Destinations`
@@ -52,7 +52,7 @@ class Destinations(msgspec.Struct, frozen=True, kw_only=True):
     networks: tuple[str, ...] = ()
     """The addresses that are allowed although they are not public."""
     proxied_hosts: tuple[str, ...] = ()
-    """The exact hosts that are reached through the node's outbound proxy. From level 8."""
+    """The exact hosts that are reached through the node's outbound proxy."""
     format: int = FORMAT
 
 
@@ -91,7 +91,7 @@ class Subscription(Redacted, frozen=True, kw_only=True):
     is_restored: bool = False
     """Whether it was paused by a restore into a new cluster."""
     is_gone: bool = False
-    """Whether it was paused because the receiver responded with 410. From level 8, like the next three fields."""
+    """Whether it was paused because the receiver responded with 410."""
     authorization: str = ""
     """The value of the `Authorization` header."""
     skip_after: int | None = None
@@ -128,10 +128,9 @@ class Progress(Redacted, frozen=True, kw_only=True):
     failing_since: datetime | None = None
     error: str = ""
     warnings: tuple[str, ...] = ()
-    """Why the owner would get nothing that a filter selects, or may outlast its user, as of the last survey.
-    From level 8."""
+    """Why the owner would get nothing that a filter selects, or may outlast its user, as of the last survey."""
     has_failed_message: bool = False
-    """Whether a message that is not a gap has failed, and none has arrived since. From level 8."""
+    """Whether a message that is not a gap has failed, and none has arrived since."""
     format: int = FORMAT
 
 

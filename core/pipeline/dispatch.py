@@ -4,10 +4,11 @@ HTTP clients send no id, so the node that receives the request generates one at 
 write; plain reads pay nothing. After OutcomeUnknown, or as soon as another node leads while a forwarded write is
 pending, it waits for a read barrier and looks for the record in its own state. If there is one, it returns the response
 without authorizing the request again: the id is secret, the caller is still waiting for the first attempt, and that
-attempt may have used up the token. Otherwise it sends the write again. Leaders of 0.1.0 and 0.2.0 see an ordinary
-request id. Actions get no id, because their records do not survive a leader change. A response that would make its
-batch too large is replaced by a marker in the record; the retry then reports that the response was lost. A `renew-self`
-that consumes no token use or MFA code records nothing, which saves about a tenth of its cost: the retry renews again.
+attempt may have used up the token. Otherwise it sends the write again.
+
+Actions get no id, because their records do not survive a leader change. A response that would make its batch too large
+is replaced by a marker in the record; the retry then reports that the response was lost. A `renew-self` that consumes
+no token use or MFA code records nothing, which saves about a tenth of its cost: the retry renews again.
 
 A follower forwards a write that it does not evaluate once, with the remaining timeout. It retries with jittered backoff
 until the deadline, but only after NotLeader, NoLeader and Unavailable (these exact classes), when nothing was appended.
@@ -34,7 +35,6 @@ from holdfast.core.pipeline.call import Call, CallKind, HandOver, Limits, MainPr
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink
 from holdfast.core.pipeline.remote import RemoteWritePath
-from holdfast.core.pipeline.role import Primary
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.write_path import WritePath, rejection_error
 from holdfast.core.request import Request, RequestId, Response
@@ -92,7 +92,7 @@ class Dispatcher:
         because the response may be stored or forwarded."""
         request = call.request
         request_id = call.request.request_id
-        own_id = request_id is None and request.node_retries and _can_retry(request, self.intake.role().primary)
+        own_id = request_id is None and request.node_retries
         if own_id:
             self._client = self._client or self.intake.runtime.random_bytes(idempotency.CLIENT_BYTES)
             request_id = RequestId(self._client, next(self._sequence))
@@ -268,10 +268,3 @@ def _may_run_remotely(call: Call) -> bool:
     """Return False for what only the leader can judge: MFA codes, and a retry, whose record may have been lost."""
     request = call.request
     return call.kind is CallKind.CLIENT and not (request.is_retry or request.mfa)
-
-
-def _can_retry(request: Request, primary: Primary | None) -> bool:
-    """Return False for a login or a wrapped response that may be committed in two parts which a retry cannot resume."""
-    if primary is None or primary.resumes_writes:
-        return True
-    return not (request.wrap_ttl_s or not request.token or "auth/" in request.path)

@@ -20,15 +20,6 @@ class Primary(Protocol):
         """False if the primary is known to be fenced, or at a lower feature level."""
         ...
 
-    @property
-    def resumes_writes(self) -> bool:
-        """Whether every node of this cluster can finish, on a retry, a write that was only partly committed.
-
-        A performance secondary may commit a write in two parts: the replicated records on the primary, and its own
-        local records. Finishing such a write requires feature level 0.3.
-        """
-        ...
-
     async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
         """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
         FailedPrecondition if the paths filter excludes the mount with this physical prefix."""

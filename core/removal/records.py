@@ -8,7 +8,7 @@ local/removal-state/progress/<key>                 `Progress`
 local/removal-state/leases/<key>/<ref>             the ID of a lease whose revocation is awaited
 shared/core/removal-state/<key>/<cluster ID>       the `run` that this cluster has completed
 
-All namespaces share these folders, so that a leader need not visit each. Older releases read none of them.
+All namespaces share these folders, so that a leader need not visit each.
 """
 
 import enum

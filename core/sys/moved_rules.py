@@ -1,7 +1,7 @@
 """Copies the network rules and quotas of a mount's old path to its new path, in the transaction that moves it.
 
-Both paths keep their own rules, and no rule is loosened. Copies are ordinary rules, so requests cost no more, and
-earlier releases enforce them. If one rule cannot express both restrictions, the move is rejected.
+Both paths keep their own rules, and no rule is loosened. Copies are ordinary rules, so requests cost no more.
+If one rule cannot express both restrictions, the move is rejected.
 
 Enabling versioning moves a KV mount's secrets to new paths too.
 """

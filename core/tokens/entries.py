@@ -63,7 +63,7 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     initial_uses: int | msgspec.UnsetType = msgspec.UNSET
     """The use limit at creation, which Vault reports at a renewal; unset for none or one."""
     creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """Who created it with another token (`plugin/internal/creations.py`). Stored from feature level 8."""
+    """Who created it with another token (`plugin/internal/creations.py`)."""
 
     @property
     def has_unknown_creator(self) -> bool:

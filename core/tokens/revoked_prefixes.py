@@ -3,8 +3,7 @@
 Token validation reads the record, so writing it revokes any number of tokens at once. Timestamps cannot tell which
 tokens existed then, because an earlier leader's clock may have been ahead. Instead each revocation increments a
 generation, and each token stores the generation in which it was created. Creating a token reads the record too, so it
-conflicts with a concurrent revocation. The record is written only from feature level 3. From level 4, it also
-has the `canonical_path` of each prefix.
+conflicts with a concurrent revocation. The record also has the `canonical_path` of each prefix.
 """
 
 from collections.abc import Sequence

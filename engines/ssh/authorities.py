@@ -17,7 +17,6 @@ from holdfast.core.plugin.helpers.crypto.managed_keys import ManagedKey
 from holdfast.core.plugin.helpers.crypto.signers import Signer, StoredSigner
 from holdfast.core.plugin.helpers.crypto.signing_context import managed_signer
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
-from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
@@ -116,14 +115,12 @@ async def store_as_default(view: StorageView, authority: Authority, now: datetim
         save(view, f"issuers/{previous.id}", msgspec.structs.replace(previous, is_provisional=msgspec.UNSET))
     if await view.get(f"issuers/{authority.id}") is not None:
         view.delete(f"issuers/{authority.id}")
-    since = await creation_time(view, now)
-    save(view, "ca", msgspec.structs.replace(authority, default_since=since, is_provisional=msgspec.UNSET))
+    save(view, "ca", msgspec.structs.replace(authority, default_since=now, is_provisional=msgspec.UNSET))
 
 
 async def store_as_provisional_default(view: StorageView, authority: Authority, now: datetime) -> None:
     """Add a mount's first issuer, which is the default until a caller chooses one."""
-    since = await creation_time(view, now)
-    save(view, "ca", msgspec.structs.replace(authority, default_since=since, is_provisional=True))
+    save(view, "ca", msgspec.structs.replace(authority, default_since=now, is_provisional=True))
 
 
 async def delete(view: StorageView, authority: Authority) -> None:

@@ -71,7 +71,7 @@ async def _repeat_deletion(merge: Merge, authority: Authority) -> None:
 
 async def _retire_default(merge: Merge, default: Authority, successor: Authority | None) -> None:
     """Repeat the deletion or replacement of the record `ca`, which does not say which key it had."""
-    if merge.context.after_restore or await merge.disables_deleted(default.default_since):
+    if merge.context.after_restore or merge.disables_deleted(default.default_since):
         await _disable(merge, default)
         return
     if successor is not None and not merge.is_from_before_fork(default.default_since):

@@ -26,7 +26,6 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
-from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
 from holdfast.engines.totp.merging import MERGE_RULES
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -131,7 +130,7 @@ class TotpEngine:
             secret = secret_of(data["key"], "url")
         else:
             secret = secret_of(data["key"], "key")
-        key = msgspec.structs.replace(_key(data, secret), created=await creation_time(view, ctx.now), enabled=enabled)
+        key = msgspec.structs.replace(_key(data, secret), created=ctx.now, enabled=enabled)
         await _retire_used_codes(ctx, view)
         _KEYS.save(ctx, view, key)
         if not (data["generate"] and data["exported"]):

@@ -37,7 +37,7 @@ async def _merge(merge: Merge) -> None:
 
 
 async def _repeat_deletion(merge: Merge, serving: Key) -> None:
-    if await merge.disables_deleted(serving.created):
+    if merge.disables_deleted(serving.created):
         _disable(merge, serving, "the key was deleted, so it is disabled")
     elif merge.propose_destruction(serving.created):
         merge.serving.delete(_KEYS + merge.name)

@@ -24,7 +24,6 @@ from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, due_at, first_due
 from holdfast.core.plugin.internal.layout import Layout, ObjectKind
-from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
@@ -440,7 +439,7 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
         sent["template"] = listed[0]
     sent = {field: value for field, value in sent.items() if field in _PARAMETERS[kind] and field != "stores"}
     if before is None and kind != MASKING:
-        sent["created"] = await creation_time(view, ctx.now)
+        sent["created"] = ctx.now
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         template = await template_of(view, after.template)

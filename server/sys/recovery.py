@@ -10,7 +10,7 @@ from holdfast.cluster.replication.state_writer import COMMIT_S
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import AuditDevices, chain_key
-from holdfast.core.audit.engine import DEVICE_FIELDS, check_feature_level, untested_warnings
+from holdfast.core.audit.engine import DEVICE_FIELDS, untested_warnings
 from holdfast.core.audit.hashing import KEY_PATH
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
@@ -104,7 +104,6 @@ class RecoveryPaths:
                 "file_path=discard records nothing, and an operation token cannot turn auditing off: name a file",
                 field="options",
             )
-        check_feature_level(device, await txn.feature_level())
         unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await txn.get(KEY_PATH))))
         txn.put(table.TABLE_PATH, table.encode(enabled | {path: device}))
         return Response(warnings=untested_warnings(unresponsive))

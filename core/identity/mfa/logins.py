@@ -328,7 +328,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
             "permission denied: this login does not require this MFA method: enroll in one that its mfa_requirement"
             " lists, or ask an operator"
         )
-    return Response(data=await enroll(view, method, entity, ctx))
+    return Response(data=enroll(view, method, entity, ctx))
 
 
 async def _accepted_methods(

@@ -43,7 +43,7 @@ async def _merge(merge: Merge) -> None:
                 _report_collision(merge, path, serving, other)
             elif other.key.enabled is False:
                 _disable(merge, path, serving)
-        elif await merge.disables_deleted(serving.key.created):
+        elif merge.disables_deleted(serving.key.created):
             _disable(merge, path, serving)
         elif merge.propose_destruction(serving.key.created):
             merge.serving.delete(path)

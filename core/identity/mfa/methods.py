@@ -27,7 +27,6 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
-from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -289,10 +288,10 @@ async def _generate_for(ctx: HandlerContext, tree: StorageView, entity_id: str) 
     if await factors.load(view, entity.id, method.id) is not None:
         message = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's wording
         return Response(warnings=(f"{message}: delete it first (admin-destroy), then generate a new one",))
-    return Response(data=await enroll(view, method, entity, ctx))
+    return Response(data=enroll(view, method, entity, ctx))
 
 
-async def enroll(view: StorageView, method: Method, entity: Entity, ctx: HandlerContext) -> dict[str, str]:
+def enroll(view: StorageView, method: Method, entity: Entity, ctx: HandlerContext) -> dict[str, str]:
     """Generate and store an entity's TOTP secret, and return the data for its authenticator app."""
     account = entity.aliases[0].name if entity.aliases else entity.name
     key = Key(
@@ -303,7 +302,7 @@ async def enroll(view: StorageView, method: Method, entity: Entity, ctx: Handler
         digits=method.digits,
         period_s=method.period_s,
         skew=method.skew,
-        created=await creation_time(view, ctx.now),
+        created=ctx.now,
     )
     factors.put(view, entity.id, method.id, Factor(key=key))
     return key.to_response(method.qr_size)

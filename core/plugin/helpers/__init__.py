@@ -1,5 +1,1 @@
 """Code that the built-in plug-ins share. Not part of the released plug-in contract."""
-
-from holdfast.storage import compatibility
-
-__all__ = ["compatibility"]

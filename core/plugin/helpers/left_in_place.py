@@ -1,6 +1,6 @@
 """The list of external objects that Holdfast has stopped managing without removing them.
 
-local/left-in-place/<id>   `LeftInPlace`, until an operator dismisses it. Older releases do not read it
+local/left-in-place/<id>   `LeftInPlace`, until an operator dismisses it
 """
 
 import hashlib

@@ -31,7 +31,7 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
     days: int = DAYS_MAX
     purge_protection: bool = False
     azure_vault: bool = False
-    """See `azure_vault.py`. Needs feature level 5."""
+    """See `azure_vault.py`."""
 
     def protects(self, was_protected: bool) -> bool:  # noqa: FBT001  (a stored field)
         """Return whether purge protection covers a deleted object. In a vault, it also covers earlier deletions."""

@@ -10,7 +10,7 @@ UNDATED = datetime.fromtimestamp(0, UTC)
 """The creation time of an account that has none stored, like those from below feature level 8."""
 
 CreationTime = datetime | msgspec.UnsetType
-"""The type of a record's field `account_created`, which is stored from feature level 8."""
+"""The type of a record's field `account_created`."""
 
 _FIELD = "account_created"
 

@@ -17,7 +17,6 @@ from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.internal.generation import Generate
 from holdfast.core.plugin.names import paced, scan
-from holdfast.storage.feature_level import FeatureLevel
 
 Records = Mapping[str, bytes | None]
 """Records by their path in a mount. None is an explicit deletion."""
@@ -187,7 +186,7 @@ class Merge(Histories):
         """Return whether a restore may have brought back a serving key with this creation time."""
         return self.context.after_restore and (created is UNSET or self.is_from_before_fork(created))
 
-    async def disables_deleted(self, created: datetime | UnsetType) -> bool:
+    def disables_deleted(self, created: datetime | UnsetType) -> bool:
         """Return whether a deletion that has only a name disables the serving key with this creation time."""
         if self.context.after_restore:
             return self.may_be_revived(created)
@@ -272,11 +271,6 @@ class MergeRule:
     def owns(self, path: str) -> bool:
         """Return whether a record is among `owned`."""
         return any(path.startswith(owned) if owned.endswith("/") else path == owned for owned in self.owned)
-
-
-async def creation_time(view: StorageView, now: datetime) -> datetime | UnsetType:
-    """Return the `created` of a new key without an ID. It is stored from feature level 6."""
-    return now if await view.feature_level() >= FeatureLevel.V0_7 else UNSET
 
 
 def split_by_name(api_folder: str, *folders: str) -> Split:

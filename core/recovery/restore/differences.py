@@ -1,7 +1,5 @@
 """The keys and the access in which a restored snapshot differs from the state that it replaced.
 
-Older releases ignore these records:
-
 local/restore/difference/<digest>         one object (`Difference`)
 local/restore/replaced/<digest>/<n>       its records in the replaced state, in parts
 local/restore/replaced/<digest>/progress  how far an interrupted adoption came
@@ -34,7 +32,7 @@ _CORE_RULES = {TOKEN_STORE: (TOKENS,), _IDENTITY_STORE: (NAMED_KEYS, MFA_KEYS)}
 _PART_BYTES = 512 * 1024
 
 UNORDERED = "unordered:"
-"""Precedes a difference's rule if either state can be the later one. Release 0.7.0 lists that as `manual`."""
+"""Precedes a difference's rule if either state can be the later one."""
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):

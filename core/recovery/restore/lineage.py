@@ -1,6 +1,6 @@
 """Tells how a snapshot is related to the state that it replaces.
 
-Each restore begins a branch, which has the restore's ID (`storage/restore_id.py`). Older releases ignore the record:
+Each restore begins a branch, which has the restore's ID (`storage/restore_id.py`).
 
 local/restore/lineage   `Lineage`
 """

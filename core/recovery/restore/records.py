@@ -1,4 +1,4 @@
-"""What a restore leaves to be repaired. The records are under `local/restore/`, where older releases ignore them.
+"""What a restore leaves to be repaired. The records are under `local/restore/`.
 
 root/<digest>      a root credential (`ChangedPassword`)
 password/<digest>  any other password (`ChangedPassword`)

@@ -1,8 +1,7 @@
 """Notes which records have their value from a restore, and not from anyone's request.
 
 The real history is the last one that clients wrote. A note has three digests: of a record's path, of the value that a
-restore left, and of the real value. It has no value, so dismissing a difference still discards its keys. Older releases
-ignore these records:
+restore left, and of the real value. It has no value, so dismissing a difference still discards its keys.
 
 local/restore/rewound/<n>  the notes, in parts
 

@@ -1,6 +1,6 @@
 """Postpones the automatic rotation of keys with versions to adopt, because a rotation would reuse their numbers.
 
-Older releases ignore these records, and a hold counts only while its difference exists:
+A hold counts only while its difference exists:
 
 local/restore/held/<object>/<digest>  the time until which the difference with this digest holds the object
 """

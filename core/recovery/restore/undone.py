@@ -1,6 +1,6 @@
 """The changes that a restore undid, and that only an operator can repeat. They hold no value.
 
-Older releases ignore these records, each an `UndoneChange`:
+Each record is an `UndoneChange`:
 
 local/restore/undone-removal/<digest>  a mount or namespace that had been removed as a whole
 local/restore/undone-access/<digest>   a change of who may log in, or of what they may do or receive

@@ -1,6 +1,6 @@
 """Whether the undone changes are all listed. They are not after a restore by 0.8.0, or one that could not compare.
 
-Older releases ignore the record, and may restore it with a snapshot, so it names the restore that it is about:
+An earlier release may have restored the record with a snapshot, so it names the restore that it is about:
 
 local/restore/undone-listed   the stored ID of a restore whose changes are all listed, or that an operator has reviewed
 """

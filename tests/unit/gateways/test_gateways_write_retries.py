@@ -161,15 +161,11 @@ async def test_a_rejected_retry_does_not_claim_that_nothing_changed() -> None:
     assert (await vault(node, "POST", "secret/data/x", PUT))[0] == 504
 
 
-async def test_a_two_part_write_is_retried_only_if_every_node_can_complete_it() -> None:
+async def test_a_write_that_a_secondary_may_commit_in_two_parts_is_retried() -> None:
     node = await CoreNode().bootstrap()
-    node.set_role(dataclasses.replace(node.role, primary=SimpleNamespace(resumes_writes=True, reachable=True)))
+    node.set_role(dataclasses.replace(node.role, primary=SimpleNamespace(reachable=True)))
     node.consensus.fail_next(Fault.LOST_REPLY)
     assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 200
-    node.set_role(dataclasses.replace(node.role, primary=SimpleNamespace(resumes_writes=False, reachable=True)))
-    node.consensus.fail_next(Fault.LOST_REPLY, Fault.LOST_REPLY)
-    assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 504
-    assert (await vault(node, "POST", "secret/data/x", PUT))[0] == 200
 
 
 async def test_a_response_that_does_not_fit_into_the_batch_is_reported_as_lost() -> None:

@@ -4,7 +4,7 @@ The new key is created and stored first. An obligation deletes the previous key,
 key remains until the new one is known to work. A rotation that is interrupted before the new key is stored may leave a
 key whose secret nobody has. Nothing tells it from another client's key, so it is listed as left in place.
 
-retired-key/root   the previous key, below feature level 6 (`_Retired`)
+retired-key/root   the previous key, in data from below feature level 6 (`_Retired`)
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping

@@ -3,7 +3,7 @@
 They can be restored only to the same mount, while it exists. Use snapshots to back up a whole cluster.
 
 The key is derived from the keyring and the mount's UUID, so a snapshot or a secondary from before the first backup has
-it too. It is also stored, because the keyring changes, and because earlier releases use only a stored key.
+it too. It is also stored, because the keyring changes.
 """
 
 import zlib

@@ -36,7 +36,7 @@ class Key(Redacted, frozen=True, kw_only=True):
     period_s: int
     skew: int
     created: datetime | UnsetType = UNSET
-    """Tells keys with one name apart after a failover. It is stored from feature level 6, like `enabled`."""
+    """Tells keys with one name apart after a failover. Unset in data from below feature level 6."""
     enabled: bool | UnsetType = UNSET
     validate_only: bool | UnsetType = UNSET
     """Set if the repair of a restore added the key, until it is enabled."""

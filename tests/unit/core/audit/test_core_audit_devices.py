@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime
@@ -29,7 +28,6 @@ from holdfast.proto.errors import (
     NotFound,
     Unauthenticated,
 )
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -282,10 +280,3 @@ async def test_discarding_device_does_not_stand_in_for_one_that_fails(tmp_path: 
     with pytest.raises(AuditFailed):
         await node.ask("read", "sys/audit")
     await devices.close()
-
-
-async def test_discarding_device_needs_feature_level_6() -> None:
-    node, _ = await a_node()
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="file_path=discard"):
-        await node.ask("update", "sys/audit/file", {"options": {"file_path": "discard"}})

@@ -7,6 +7,7 @@ import pytest
 from support.node.attention import attention_items
 from support.node.failover import Failover
 from support.node.jobs import LeaderJobs
+from support.node.legacy_obligations import legacy_obligations
 from support.node.obligations import OBLIGATIONS, work_for
 from support.samples.gcp import BINDINGS, FakeGoogle, credentials, one_key
 from support.virtual.restored_sites import read, repair, restore, run_with_plugins, save
@@ -14,7 +15,6 @@ from support.virtual.simulated_sites import Site
 
 from holdfast.engines.gcp import GcpEngine
 from holdfast.proto.errors import Unreachable
-from holdfast.storage import compatibility
 
 PATH = "gcp/roleset/ci"
 ROLESET = {"project": "shop", "bindings": BINDINGS, "secret_type": "service_account_key"}
@@ -159,21 +159,19 @@ async def test_unsent_obligation_names_its_object_if_the_primary_has_disabled_th
 
 
 @pytest.mark.parametrize("writes_in_snapshot", [0, 2, 3])
-def test_restore_of_legacy_queues_leaves_nothing_unlisted(
-    writes_in_snapshot: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(compatibility, "reads_obligations", lambda _level: False)
+def test_restore_of_legacy_queues_leaves_nothing_unlisted(writes_in_snapshot: int) -> None:
     google = Google()
     writes = [("sys/mounts/gcp", {"type": "gcp"}), ("gcp/config", {"credentials": credentials()}), (PATH, ROLESET)]
 
     async def test(site: Site) -> None:
-        for path, data in writes[:writes_in_snapshot]:
-            await site.write(path, **data)
-        snapshot = await save(site)
-        for path, data in writes[writes_in_snapshot:]:
-            await site.write(path, **data)
-        (replaced,) = google.created()
-        await site.write(f"{PATH}/rotate")
+        with legacy_obligations():
+            for path, data in writes[:writes_in_snapshot]:
+                await site.write(path, **data)
+            snapshot = await save(site)
+            for path, data in writes[writes_in_snapshot:]:
+                await site.write(path, **data)
+            (replaced,) = google.created()
+            await site.write(f"{PATH}/rotate")
         await restore(site, snapshot)
         google.can_delete = True
         await repair(site)

@@ -14,7 +14,6 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 from support.node.core_node import CoreNode
 from support.node.managed_keys import ECDSA, KEYS, RSA, open_hsm, register, run_pkcs11_tool
-from support.node.old_records import storing_without
 from support.servers.softhsm import SoftHsm, make_softhsm
 
 from holdfast.cluster.hsm.processes import Hsm
@@ -364,8 +363,7 @@ async def test_owner_keeps_or_removes_grant_but_cannot_restore_it(softhsm: SoftH
 
 async def test_value_from_before_registration_needs_confirmation(softhsm: SoftHsm) -> None:
     async with start(softhsm) as node:
-        with storing_without("granted_keys"):
-            await node.allow("k")
+        await node.allow("k")
         response = await node.respond("update", f"{KEYS}/k", {"key_label": "k", "allow_generate_key": True, **ECDSA})
         assert "ca/ names this key" in response.warnings[0]
         await node.ask("update", "sys/mounts/ca/tune", {"description": "an unrelated change"})

@@ -116,7 +116,7 @@ async def test_the_leader_rejects_a_batch_after_its_deadline(delay: dict[str, fl
 
 def make_secondary(*nodes: CoreNode) -> None:
     """Give nodes the role of a performance secondary whose primary confirms everything."""
-    primary = SimpleNamespace(reachable=True, resumes_writes=True, catch_up=AsyncMock())
+    primary = SimpleNamespace(reachable=True, catch_up=AsyncMock())
     for node in nodes:
         node.set_role(ClusterRole(check_serving=lambda: None, primary=primary))
 

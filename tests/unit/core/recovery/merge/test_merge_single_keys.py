@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
-from msgspec import UNSET
 from support.node.failover import Failover
+from support.node.old_records import storing_without
 from support.virtual.restored_sites import REPAIR, read, restore, run_with_plugins, save
 from support.virtual.simulated_sites import Site
 
@@ -289,14 +289,11 @@ async def test_backups_of_both_clusters_are_restored(monkeypatch: pytest.MonkeyP
         await sites.paris.ask("update", "transit/sealed-restore", backup)
 
 
-async def test_unsent_deletion_disables_a_key_without_a_creation_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def unknown(*_: object) -> object:
-        return UNSET
-
-    monkeypatch.setattr("holdfast.engines.totp.engine.creation_time", unknown)
+async def test_unsent_deletion_disables_a_key_without_a_creation_time() -> None:
     sites = await Failover.start()
     await sites.london.ask("update", "sys/mounts/totp", {"type": "totp"})
-    await sites.london.ask("update", "totp/keys/x", TOTP_KEY)
+    with storing_without("created"):
+        await sites.london.ask("update", "totp/keys/x", TOTP_KEY)
     await sites.promote()
     await sites.london.ask("delete", "totp/keys/x")
     await sites.unsent.apply(force=True)

@@ -1,6 +1,7 @@
 """A second restore compares with the history that clients last wrote, and a rotation waits for the repair."""
 
 import asyncio
+import hashlib
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -12,12 +13,11 @@ from support.virtual.restored_sites import REPAIR, read, restore, run_with_plugi
 from support.virtual.simulated_sites import DR, Site
 
 from holdfast.auth.approle import ApproleMethod
-from holdfast.core.recovery.restore import comparison, dropped, past
+from holdfast.core.recovery.restore import changes, comparison, dropped, past
 from holdfast.core.recovery.restore.rotation_holds import HOLD
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 TEXT = "aGk="
@@ -514,7 +514,7 @@ async def test_unknown_order_deletes_nothing(site: Site) -> None:
     snapshot = await save(site)
     token = await encode(site)
     copy = await save(site)
-    with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):  # as an older release restores
+    with mock.patch.object(past.Past, "encode", return_value={}):  # as an older release restores
         await restore(site, snapshot)
     await send_differences(site, "dismiss")
     await restore(site, copy)
@@ -523,22 +523,29 @@ async def test_unknown_order_deletes_nothing(site: Site) -> None:
     assert await site.write("transform/decode/r", value=token) == {"decoded_value": "a"}
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_digests_for_release_0_7_0_are_stored_only_while_it_may_run(
-    is_upgraded: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(compatibility, "orders_restores", lambda _level: is_upgraded)
+@on_one_node
+async def test_record_that_release_0_7_0_noted_as_dropped_is_not_revived(site: Site) -> None:
+    snapshot = await save(site)
+    await site.write("identity/oidc/key/k", algorithm="EdDSA")
+    copy = await save(site)
+    digests = bytearray()
+    add = changes.Changes.add
 
-    async def test(site: Site) -> None:
-        snapshot = await save(site)
-        await encode(site)
+    def note_dropped(self: changes.Changes, path: str, replaced: bytes | None, restored: bytes | None) -> None:
+        if replaced is not None and restored is None:
+            digests.extend(hashlib.sha256(f"{self.mount.prefix}/{path}\0".encode() + replaced).digest()[:8])
+        add(self, path, replaced, restored)
+
+    with (
+        mock.patch.object(changes.Changes, "add", note_dropped),
+        mock.patch.object(past.Past, "encode", side_effect=lambda: {dropped.DROPPED_PATH: bytes(digests)}),
+    ):
         await restore(site, snapshot)
-        node = site.cluster.running_node()
-        assert (
-            await Transaction(node.consensus.raft, node.consensus.barrier()).get(dropped.DROPPED_PATH) is None
-        ) == is_upgraded
-
-    on_one_node(test)()
+    await send_differences(site, "dismiss")
+    await restore(site, copy)
+    assert await listed(site) == []
+    node = site.cluster.running_node()
+    assert await Transaction(node.consensus.raft, node.consensus.barrier()).get(dropped.DROPPED_PATH) is None
 
 
 @on_one_node
@@ -637,7 +644,7 @@ def test_failover_does_not_hide_a_restore_by_an_older_release() -> None:
         snapshot = await save(old)
         await old.write(KEY)
         copy = await save(old)
-        with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):  # as an older release restores
+        with mock.patch.object(past.Past, "encode", return_value={}):  # as an older release restores
             await restore(old, snapshot)
         await send_differences(old, "dismiss")
         await asyncio.sleep(20)
@@ -659,7 +666,7 @@ def test_lineage_counts_after_a_failover_only_if_the_last_restore_wrote_it(is_do
         await old.write(KEY)
         copy = await save(old)
         if is_downgraded:
-            with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):
+            with mock.patch.object(past.Past, "encode", return_value={}):
                 await restore(old, snapshot)
             await send_differences(old, "dismiss")
         else:
@@ -679,7 +686,7 @@ async def test_recovery_under_another_name_leaves_the_adoption_and_its_hold(site
     snapshot = await save(site)
     await site.write(f"{KEY}/rotate")
     copy = await save(site)
-    with mock.patch.object(past.Past, "encode", mock.AsyncMock(return_value={})):  # as an older release restores
+    with mock.patch.object(past.Past, "encode", return_value={}):  # as an older release restores
         await restore(site, snapshot)
     await send_differences(site, "dismiss")
     for _ in range(2):
