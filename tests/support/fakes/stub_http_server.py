@@ -26,6 +26,7 @@ def stub_http_server(
     *,
     clock: Callable[[], float] = time.time,
     tls: ssl.SSLContext | None = None,
+    port: int = 0,
 ) -> Iterator[str]:
     """Run a stub server and yield its URL. answer: supplies the HTTP status and body. clock: for the Date header."""
 
@@ -53,7 +54,7 @@ def stub_http_server(
     class Server(ThreadingHTTPServer):
         request_queue_size = 128
 
-    with Server(("127.0.0.1", 0), Handler) as server:
+    with Server(("127.0.0.1", port), Handler) as server:
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})

@@ -108,11 +108,11 @@ def _encode(value: Any) -> str:
 
 
 @contextmanager
-def aws_cloud() -> Iterator[AwsCloud]:
+def aws_cloud(port: int = 0) -> Iterator[AwsCloud]:
     """Run a server that has the engine's user and its first key. Fails after an invalid request."""
     cloud = AwsCloud()
     cloud.add_user(ENGINE_USER)
     cloud.keys[cloud.add_key(ENGINE_USER)].created_at = 1_600_000_000
-    with stub_http_server(cloud.serve, "text/xml", clock=lambda: cloud.clock()) as cloud.url:
+    with stub_http_server(cloud.serve, "text/xml", clock=lambda: cloud.clock(), port=port) as cloud.url:
         yield cloud
     assert not cloud.violations, cloud.violations

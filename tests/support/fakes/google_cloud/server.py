@@ -136,12 +136,12 @@ class GoogleCloud(State):
 
 
 @contextmanager
-def google_cloud() -> Iterator[GoogleCloud]:
+def google_cloud(port: int = 0) -> Iterator[GoogleCloud]:
     """Run a server that has the engine's service account and its first key. Fails after an invalid request."""
     cloud = GoogleCloud()
     cloud.add_account(ENGINE)
     accounts.store_key(cloud, ENGINE, "first", certificate_pem(load_key(one_key())))
     cloud.details["first"]["validAfterTime"] = "2020-01-01T00:00:00Z"
-    with stub_http_server(cloud.serve, "application/json", clock=lambda: cloud.clock()) as cloud.url:
+    with stub_http_server(cloud.serve, "application/json", clock=lambda: cloud.clock(), port=port) as cloud.url:
         yield cloud
     assert not cloud.violations, cloud.violations
