@@ -10,7 +10,3 @@ lint:
 breaking:
   use:
     - FILE
-  except:
-    # Releases up to 0.4.0 have no go_package. Their Go users set the import path themselves, which overrides it.
-    # tests/unit/project/test_example_files.py keeps the value from changing.
-    - FILE_SAME_GO_PACKAGE

@@ -1,6 +1,5 @@
 """A pytest plugin for a release's own tests: they keep the release's client, but start nodes of the current build."""
 
-import ctypes
 import os
 import sys
 from collections.abc import Iterator
@@ -8,16 +7,11 @@ from typing import Any
 
 import pytest
 
-_PIDFD_OPEN = 434
-
-if not hasattr(os, "pidfd_open"):  # the release's test helpers need it, and conda-forge's Python lacks it
-    os.pidfd_open = lambda pid, flags=0: ctypes.CDLL(None).syscall(_PIDFD_OPEN, pid, flags)
-
 
 @pytest.fixture(scope="session", autouse=True)
 def _current_nodes(pytestconfig: pytest.Config) -> Iterator[None]:
     import holdfast
-    from holdfast.client.local_node import LocalNode
+    from holdfast.client.local.node import LocalNode
 
     assert holdfast.__file__.startswith(str(pytestconfig.rootpath)), "the tests must use the release's client"
     python = ["env", f"PYTHONPATH={os.environ['CURRENT_PYTHONPATH']}", sys.executable, "-P"]

@@ -4,11 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from datetime import datetime
-from functools import partial
 from unittest import mock
 
 import pytest
-from support.released import LAST_RELEASE
 from support.virtual.clock_sim.run import Plan, run_plan, run_seed
 from support.virtual.clock_sim.world import DAY_S, ROUND_S, YEAR_S, World, run_world
 from support.virtual.credentials_sim.releases import install, released
@@ -163,23 +161,13 @@ def test_without_agreement_the_leader_decides_and_purges_wait() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "release",
-    [
-        pytest.param("0.6.0", marks=pytest.mark.exhaustive),  # it reports its clock in an earlier form
-        pytest.param("0.7.0", marks=pytest.mark.exhaustive),
-        LAST_RELEASE,
-    ],
-)
-def test_clocks_of_an_earlier_release_count_and_its_leader_is_followed(release: str) -> None:
-    version = partial(released, release=release)
-
+def test_clocks_of_the_last_release_count_and_its_leader_is_followed() -> None:
     async def test(world: World) -> None:
-        for owner, name, value in replacements(asyncio.get_running_loop(), version):
+        for owner, name, value in replacements(asyncio.get_running_loop(), released):
             stack.enter_context(mock.patch.object(owner, name, value))
         new, *old = world.clusters
         for node in old:
-            install(node, version)
+            install(node, released)
         await world.start()
         await world.leader.run(world.leader.running_node().consensus.raft.transfer_leadership(new.name, timeout_s=5))
         await asyncio.sleep(3)

@@ -1,4 +1,4 @@
-"""What clusters store and send at feature level 2 means the same to release 0.3.0. Virtual time."""
+"""What clusters store and send at the last release's feature level means the same to that release. Virtual time."""
 
 import asyncio
 import os
@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.released import source_path
+from support.released import LAST_RELEASE, SUPPORTED_LEVELS, source_path
 from support.virtual.replication_sim.checks import find_lag
 from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster
 from support.virtual.replication_sim.mistakes.commands import on_secondary
@@ -31,22 +31,8 @@ samples = msgspec.msgpack.decode(sys.stdin.buffer.read())
 sys.stdout.buffer.write(msgspec.msgpack.encode([reencode(*sample) for sample in samples]))
 """
 
-IGNORED_FIELDS = {
-    "Bookmark": {"copied_at", "forked", "traced"},
-    "Compare": {"mode"},
-    "Compared": {"peers", "segment", "timeline", "top"},
-    "Promotion": {"shared_after"},
-    "Pull": {"mode", "peers_revision", "segment", "top_segment"},
-    "Pulled": {"peers", "segment", "timeline", "top"},
-    "Read": {"mode"},
-    "Report": {"audited", "unreachable"},
-    "Reported": {"audited", "fenced"},
-    "Secondary": {"former_downstream"},
-    "Site": {"region"},
-    "Supersede": {"siblings", "timeline"},
-    "Superseded": {"divergence"},
-}
-"""The fields that may be set at level 2 although 0.3.0 drops them. That disables only what later releases added."""
+IGNORED_FIELDS: set[tuple[str, str]] = set()
+"""The classes and names of the fields that may be set although the release drops them."""
 
 
 class Capture:
@@ -73,11 +59,11 @@ class Capture:
         return record
 
     def dropped_by_release(self) -> set[tuple[str, str]]:
-        """Return the class and name of each field whose value changes when 0.3.0 decodes and encodes a sample."""
+        """Return the class and name of each field whose value changes when the release rewrites a sample."""
         released = subprocess.run(
             [sys.executable, "-P", "-c", REENCODE],
             input=msgspec.msgpack.encode(list(self.samples)),
-            env={**os.environ, "PYTHONPATH": str(source_path("0.3.0"))},
+            env={**os.environ, "PYTHONPATH": str(source_path(LAST_RELEASE))},
             stdout=subprocess.PIPE,
             check=True,
         )
@@ -89,7 +75,7 @@ class Capture:
 
 
 def differences(ours: Any, theirs: Any, field: tuple[str, str] = ("", "")) -> Iterator[tuple[str, str]]:
-    if isinstance(ours, msgspec.Struct) and type(ours) is type(theirs) and field[1] != "divergence":
+    if isinstance(ours, msgspec.Struct) and type(ours) is type(theirs):
         for name in ours.__struct_fields__:
             yield from differences(getattr(ours, name), getattr(theirs, name), (type(ours).__name__, name))
     elif isinstance(ours, tuple) and isinstance(theirs, tuple) and len(ours) == len(theirs):
@@ -97,11 +83,6 @@ def differences(ours: Any, theirs: Any, field: tuple[str, str] = ("", "")) -> It
             yield from differences(*pair, field)
     elif ours != theirs:
         yield field
-
-
-def capture_at(level: FeatureLevel, monkeypatch: pytest.MonkeyPatch) -> Capture:
-    monkeypatch.setattr("holdfast.cluster.seal.initialize.NEWEST_LEVEL", level)
-    return Capture(monkeypatch)
 
 
 async def miss_two_promotions(world: MistakesWorld) -> None:
@@ -124,24 +105,18 @@ async def replace_performance_secondary(world: MistakesWorld) -> None:
     assert await world.wait_until(lambda: paris.upstream is berlin and not find_lag(paris), 15)
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
-def test_former_primary_is_asked_to_step_down_only_at_level_3(
-    level: FeatureLevel, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    capture = capture_at(level, monkeypatch)
+def test_former_primary_is_asked_to_step_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    capture = Capture(monkeypatch)
     run(miss_two_promotions)
     states = [sample for sample in capture.samples.values() if isinstance(sample, records.ReplicationState)]
-    stored = any(entry.demote_only for state in states for entry in (*state.secondaries, *state.siblings))
-    assert stored == (wire.STEP_DOWN in capture.calls) == (level is FeatureLevel.V0_4)
+    assert any(entry.demote_only for state in states for entry in (*state.secondaries, *state.siblings))
+    assert wire.STEP_DOWN in capture.calls
 
 
-def test_release_0_3_0_drops_only_optional_fields_at_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
-    capture = capture_at(FeatureLevel.V0_3, monkeypatch)
+def test_last_release_drops_only_optional_fields_at_its_level(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.cluster.seal.initialize.NEWEST_LEVEL", FeatureLevel(SUPPORTED_LEVELS[LAST_RELEASE]))
+    capture = Capture(monkeypatch)
     run(miss_two_promotions)
     run(replace_performance_secondary)
-    # A TopPosition is stored under keys that 0.3.0 never reads. It has no calls that test addresses, and rejects them.
-    unknown = {"TopPosition", "CallBack", "CalledBack", "Moved", "Site"}  # a Site is also part of other samples
-    capture.samples = {key: sample for key, sample in capture.samples.items() if key[0] not in unknown}
-    dropped = capture.dropped_by_release()
-    assert dropped <= {(form, name) for form, names in IGNORED_FIELDS.items() for name in names}
-    assert dropped >= {("Promotion", "shared_after"), ("Bookmark", "copied_at"), ("Pulled", "top")}
+    assert {name for name, _ in capture.samples} >= {"Bookmark", "Pulled", "Supersede"}
+    assert capture.dropped_by_release() == IGNORED_FIELDS

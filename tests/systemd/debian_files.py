@@ -19,10 +19,6 @@ NEXT_UI = "<!-- the next release -->"
 REMOVED_FILE = "gateways/ui/static/licenses.txt"
 """A file of this version's code that the next version lacks."""
 
-SYSTEM_PYTHON_VERSION = "0.8.0"
-"""The last release whose package runs Debian's Python."""
-_SYSTEM_PYTHON_COMMIT = "75fd0783"
-
 SUITES = {11: "bullseye", 12: "bookworm", 13: "trixie"}
 
 _CACHE = Path(sys.prefix) / "systemd-debian"
@@ -75,25 +71,6 @@ def build_next_package(package: Path, directory: Path) -> Path:
     """
     subprocess.run(["sh", "-ec", script, package, ROOT / "packaging/linux"], cwd=directory, check=True)
     return directory / f"holdfast_{NEXT_VERSION}_amd64.deb"
-
-
-def build_system_python_package() -> Path:
-    """Return the package of SYSTEM_PYTHON_VERSION, built by that release's own scripts."""
-    package = _CACHE / f"holdfast_{SYSTEM_PYTHON_VERSION}_amd64.deb"
-    if package.exists():
-        return package
-    _CACHE.mkdir(exist_ok=True)
-    script = f"""
-        git -C "$0" archive {_SYSTEM_PYTHON_COMMIT} | tar -x
-        packaging/build-wheels "$1" . dist
-        # Its dependencies must be Debian's libraries, even if another compiler has installed its own.
-        export LD_LIBRARY_PATH=/usr/lib/x86_64-linux-gnu
-        packaging/debian/build dist/holdfast_secrets-*.whl dist
-    """
-    with tempfile.TemporaryDirectory(dir=_CACHE) as work:
-        subprocess.run(["sh", "-ec", script, ROOT, sys.prefix], cwd=work, check=True)
-        Path(work, "dist", package.name).rename(package)
-    return package
 
 
 def build_root(package: Path, release: int) -> Path:

@@ -8,7 +8,7 @@ from support.manual.tutorial_steps import steps
 from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast import __version__
-from systemd.debian_files import NEXT_VERSION, SUITES, SYSTEM_PYTHON_VERSION, build_system_python_package
+from systemd.debian_files import NEXT_VERSION, SUITES
 from systemd.debian_host import DebianHost, share
 from systemd.package_steps import (
     CURL,
@@ -108,37 +108,6 @@ def test_running_node_keeps_its_version(machine: Machine, host: DebianHost, next
     host.interact(*page_commands("Remove"))
     assert host.run(REMAINING_FILES) == "/etc/holdfast"
     assert host.run(KEPT_FILES) == kept
-
-
-@pytest.mark.parametrize(
-    "upgrade",
-    [
-        f"{INSTALL} --autoremove",
-        f"{INSTALL}; sudo apt-get autoremove -y -o APT::AutoRemove::SuggestsImportant=false",
-    ],
-    ids=["with the upgrade", "afterwards"],
-)
-def test_autoremove_keeps_the_python_of_a_running_node(machine: Machine, host: DebianHost, upgrade: str) -> None:
-    share(machine, {"released.deb": build_system_python_package()})
-    install_released = "sudo apt-get install -y --allow-downgrades --no-install-recommends /share/released.deb"
-    host.interact(f"{install_released}; echo 'workers: 1' | sudo tee -a /etc/holdfast/node.yaml; {START}; {INITIALIZE}")
-    pid = host.run(MAIN_PID)
-
-    host.run(upgrade)
-    replace_worker(host)
-    check_serves(host, SYSTEM_PYTHON_VERSION)
-    assert host.run(MAIN_PID) == pid
-
-    host.reboot()
-    host.run("sudo apt-get autoremove -y -o APT::AutoRemove::SuggestsImportant=false; test ! -e /usr/bin/python3.11")
-    host.interact(UNSEAL)
-    replace_worker(host)
-    check_serves(host, __version__)
-
-    host.run(install_released)
-    host.reboot()
-    host.interact(UNSEAL)
-    check_serves(host, SYSTEM_PYTHON_VERSION)
 
 
 def test_node_runs_by_hand_before_its_first_start(host: DebianHost) -> None:

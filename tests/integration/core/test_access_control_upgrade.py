@@ -1,8 +1,9 @@
-"""Entities, keys, roles and restrictions that a real 0.2.0 node stored keep their meaning after an upgrade."""
+"""Entities, keys, roles and restrictions that release 0.2.0 stored keep their meaning after an upgrade."""
 
 import base64
 import json
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +13,9 @@ import requests
 from cryptography import x509
 from support.fakes.issuer import Issuer
 from support.inputs.client_certificates import Authority
-from support.processes.running import Running, eventually, running_cluster
-from support.released import install
-from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
+from support.processes.running import Running, eventually
+from support.released.clusters import extract_case, upgraded_cluster
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("slapd")]
 
@@ -27,23 +28,24 @@ WEB_ROLE = {"allow_any_name": True, "key_type": "ec", "ttl": "1h", **SUBJECT}
 NAMELESS_ROLE = {"AWS": "arn:aws:iam::000000000000:role/team/"}
 DENIAL = {"Effect": "Deny", "Principal": NAMELESS_ROLE, "Action": "secretsmanager:GetSecretValue", "Resource": "*"}
 
+# 0.2.0 accepted and stored these writes.
 WITH_WARNING: dict[str, dict[str, Any]] = {
     "sys/policies/acl/typo": {"policy": 'path "secret//data" { capabilities = ["deny"] }'},
     "auth/token/roles/glob": {"disallowed_policies": "admin-*"},
     "pki/roles/template": {"allowed_domains": "{{identity.entity.name}}", "allow_bare_domains": True},
     "ssh/roles/glob": {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "dev-*"},
 }
-NOW_REJECTED: dict[str, dict[str, Any]] = {
+REJECTED: dict[str, dict[str, Any]] = {
     "sys/network-rules/rule/typo": {"path": "secret/config/x", "cidrs": "127.0.0.2/32", "mode": "enforced"},
     "secret/resource-policy/app": {"policy": json.dumps({"Version": "2012-10-17", "Statement": [DENIAL]})},
 }
 
 
 class Scenario:
-    """A node, its identity providers, and the state that 0.2.0 wrote."""
+    """A node, its identity providers, and the state that 0.2.0 stored."""
 
-    def __init__(self, running: Running, directory: Slapd, folder: Path) -> None:
-        self.running, self.directory, self.folder = running, directory, folder
+    def __init__(self, running: Running, directory: Slapd, folder: Path, facts: dict[str, Any]) -> None:
+        self.running, self.directory, self.folder, self.facts = running, directory, folder, facts
         self.issuer, self.authority = Issuer(), Authority()
 
     def send(self, method: str, path: str, body: Any = None, token: str | None = None, **more: Any) -> Any:
@@ -99,13 +101,6 @@ class Scenario:
 
         eventually(is_trusted, "the listener trusts the CA")
 
-    def upgrade(self) -> None:
-        node = self.running.cluster.nodes[0]
-        node.stop()
-        install(node, None)
-        self.running.restart([node])
-        self.running.cluster.wait_serving()
-
 
 # The auth method, the entities in 0.2.0 by login name, and the outcome of each login name after the upgrade.
 LOGINS: list[tuple[str, dict[str, object], dict[str, object]]] = [
@@ -120,99 +115,67 @@ LOGINS: list[tuple[str, dict[str, object], dict[str, object]]] = [
 ]
 
 
-def configure_logins(scenario: Scenario) -> None:
-    write, directory = scenario.write, scenario.directory
-    for method in ("ldap", "userpass", "jwt", "cert"):
-        write(f"sys/auth/{method}", type=method)
+def connect_providers(scenario: Scenario) -> None:
+    """Point the stored auth methods at this run's providers. A write over gRPC keeps the settings that it omits."""
+    directory = scenario.directory
     with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"], raise_exceptions=True) as manager:
         for name in ("ann", "ben", "cai", "dee"):
             attributes = {"cn": name, "sn": name, "mail": f"{name}@example.com", "userPassword": PASSWORD}
             manager.add(f"uid={name},{PEOPLE}", "inetOrgPerson", attributes)
-            write(f"auth/userpass/users/{name}", password=PASSWORD)
-    # 0.2.0 leaves the name check to ldap3, which matches no IP address from Python 3.12 on.
-    url = directory.secure.replace("127.0.0.1", "localhost")
-    server = {"url": url, "certificate": directory.certificate, "bindpass": PASSWORDS["searcher"]}
-    userfilter = "(|(uid={{.Username}})(mail={{.Username}}))"
-    write("auth/ldap/config", **server, binddn=SEARCHER, userdn=PEOPLE, userattr="uid", userfilter=userfilter)
-    write("auth/jwt/config", jwt_validation_pubkeys=[scenario.issuer.pem()])
-    write("auth/jwt/role/app", role_type="jwt", user_claim="email", bound_audiences=["app"])
-    write("auth/cert/certs/app", certificate=scenario.authority.pem)
+    with scenario.running.client() as client:
+        server = {"url": directory.secure, "certificate": directory.certificate, "bindpass": PASSWORDS["searcher"]}
+        client.logical.write("auth/ldap/config", server)
+        client.logical.write("auth/jwt/config", {"jwt_validation_pubkeys": [scenario.issuer.pem()]})
+        client.logical.write("auth/cert/certs/app", {"certificate": scenario.authority.pem})
     scenario.wait_for_listener()
 
 
-def create_entities(scenario: Scenario) -> None:
-    write = scenario.write
-    totp = write("identity/mfa/method/totp", issuer="example")["method_id"]
-    for method, entities, _ in LOGINS:
-        for name, state in entities.items():
-            response = scenario.login(method, name)
-            assert response.ok, (method, name, response.text)
-            entity = response.json()["auth"]["entity_id"]
-            if state == "mfa":
-                write("identity/mfa/method/totp/admin-generate", method_id=totp, entity_id=entity)
-                write(f"identity/mfa/login-enforcement/{entity}", mfa_method_ids=[totp], identity_entity_ids=[entity])
-            else:
-                write(
-                    f"identity/entity/id/{entity}", **{"disabled": True} if state == "disabled" else {"policies": state}
-                )
-            assert scenario.outcome(method, name) == state
+@pytest.fixture(scope="module")
+def scenario(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scenario]:
+    folder = tmp_path_factory.mktemp("access")
+    facts = extract_case("0.2.0", "access-control", folder)
+    with slapd(folder) as directory, upgraded_cluster(folder / "cluster") as running:
+        yield Scenario(running, directory, folder, facts)
 
 
-def test_access_rules_from_0_2_0_keep_their_meaning_at_both_feature_levels(tmp_path: Path) -> None:
-    with (
-        slapd(tmp_path, name="DNS:localhost") as directory,
-        running_cluster(1, prepare=lambda cluster: install(cluster.nodes[0], "0.2.0")) as running,
-    ):
-        scenario = Scenario(running, directory, tmp_path)
-        send, write = scenario.send, scenario.write
-        configure_logins(scenario)
-        create_entities(scenario)
-        for engine in ("transit", "pki", "ssh"):
-            write(f"sys/mounts/{engine}", type=engine)
-        write("transit/keys/k")
-        ciphertext = write("transit/jose/encrypt/k", **CBC, value=BLOCK)["value"]
-        write("sys/policies/acl/encrypt", policy='path "transit/jose/encrypt/k" { capabilities = ["update"] }')
-        encrypt_only = write("auth/token/create", policies=["encrypt"])["client_token"]
-        write("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="24h")
-        write("pki/roles/web", **WEB_ROLE)
-        subject = scenario.issue_subject()
-        write("secret/data/app", data={"password": "value"})
-        for path, body in (NOW_REJECTED | WITH_WARNING).items():
-            write(path, **body)
-        write("sys/policies/acl/read", policy='path "secret/data/app" { capabilities = ["read"] }')
-        reader = write("auth/token/create", policies=["read"])["client_token"]
-        assert send("GET", "secret/data/app", token=reader).ok
+def test_logins_get_the_entities_that_they_had(scenario: Scenario) -> None:
+    connect_providers(scenario)
+    for method, _, outcomes in LOGINS:
+        assert {name: scenario.outcome(method, name) for name in outcomes} == outcomes, method
 
-        def encrypt_status(version: str) -> int:
-            request = CBC | {"value": BLOCK, "version": version}
-            return send("POST", "transit/jose/encrypt/k", request, encrypt_only).status_code
+    (unindexed,) = (path for path in scenario.findings() if path.startswith("identity/"))
+    scenario.write(unindexed)
+    assert scenario.outcome("jwt", "ben@example.com") == "disabled"
+    assert unindexed not in scenario.findings()
 
-        scenario.upgrade()
-        scenario.wait_for_listener()
-        for level in (1, 2):
-            assert send("GET", "sys/feature-level").json()["data"]["level"] == level
-            for method, _, outcomes in LOGINS:
-                assert {name: scenario.outcome(method, name) for name in outcomes} == outcomes, (method, level)
 
-            write("transit/keys/k/rotate")
-            assert write("transit/jose/decrypt/k", **CBC, value=ciphertext, version="1")["value"] == BLOCK
-            assert (encrypt_status("1"), encrypt_status("latest")) == (403, 200 if level == 2 else 403)
+def test_token_that_may_only_encrypt_cannot_use_the_key_version_of_0_2_0(scenario: Scenario) -> None:
+    def encrypt_status(version: str) -> int:
+        request = CBC | {"value": BLOCK, "version": version}
+        return scenario.send("POST", "transit/jose/encrypt/k", request, scenario.facts["encrypt_token"]).status_code
 
-            assert scenario.issue_subject() == subject
-            write("pki/roles/web", **WEB_ROLE)
-            assert scenario.issue_subject() == subject, "rewriting a role keeps its DN"
+    scenario.write("transit/keys/k/rotate")
+    decrypted = scenario.write("transit/jose/decrypt/k", **CBC, value=scenario.facts["ciphertext"], version="1")
+    assert decrypted["value"] == BLOCK
+    assert (encrypt_status("1"), encrypt_status("latest")) == (403, 200)
 
-            assert scenario.findings() >= (NOW_REJECTED | WITH_WARNING).keys()
-            for path, body in WITH_WARNING.items():
-                assert send("POST", path, body).json()["warnings"], path
-            for path, body in NOW_REJECTED.items():
-                assert send("POST", path, body).status_code == 400, path
-                assert send("GET", path).ok, path
-            assert send("POST", "auth/token/create/glob", {"policies": ["admin-all"]}).status_code == 403
-            assert send("GET", "secret/data/app", token=reader).status_code == 403, "an unusable denial fails closed"
-            write("sys/feature-level", level=2)
 
-        (unindexed,) = (path for path in scenario.findings() if path.startswith("identity/"))
-        write(unindexed)
-        assert scenario.outcome("jwt", "ben@example.com") == "disabled"
-        assert unindexed not in scenario.findings()
+def test_pki_role_keeps_its_subject_even_if_it_is_rewritten(scenario: Scenario) -> None:
+    assert scenario.issue_subject().hex() == scenario.facts["subject"]
+    scenario.write("pki/roles/web", **WEB_ROLE)
+    assert scenario.issue_subject().hex() == scenario.facts["subject"]
+
+
+def test_doubtful_rules_are_reported_and_fail_closed(scenario: Scenario) -> None:
+    send = scenario.send
+    assert scenario.findings() >= (REJECTED | WITH_WARNING).keys()
+    for path, body in WITH_WARNING.items():
+        assert send("POST", path, body).json()["warnings"], path
+    for path, body in REJECTED.items():
+        assert send("POST", path, body).status_code == 400, path
+        assert send("GET", path).ok, path
+    assert send("POST", "auth/token/create/glob", {"policies": ["admin-all"]}).status_code == 403
+
+    reader = scenario.facts["read_token"]
+    assert send("GET", "auth/token/lookup-self", token=reader).ok
+    assert send("GET", "secret/data/app", token=reader).status_code == 403, "an unusable denial fails closed"

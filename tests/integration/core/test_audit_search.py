@@ -11,7 +11,7 @@ import pytest
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import configured, eventually, running_cluster
-from support.released import install
+from support.released import LAST_RELEASE, install
 
 from holdfast.client.local import LocalCluster
 
@@ -68,12 +68,13 @@ def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Pa
 
 @pytest.mark.exhaustive
 @pytest.mark.slow
-def test_audit_search_during_upgrade_finds_old_entries_and_reports_old_nodes(tmp_path: Path) -> None:
-    with running_cluster(2, lambda cluster: [install(node, "0.2.0") for node in cluster.nodes]) as running:
+def test_audit_search_during_upgrade_finds_the_entries_of_the_last_release(tmp_path: Path) -> None:
+    with running_cluster(2, lambda cluster: [install(node, LAST_RELEASE) for node in cluster.nodes]) as running:
         holdfast, (upgraded, old) = Holdfast(running), running.cluster.nodes
         holdfast(f"audit enable file file_path={tmp_path}/{{node_id}}.log")
         holdfast("kv put secret/billing/db password=-", stdin="s3cr3t")
-        holdfast(f"read -address={upgraded.api_address} {SECRET}")
+        for node in (upgraded, old):
+            holdfast(f"read -address={node.api_address} {SECRET}")
         upgraded.stop()
         install(upgraded, None)
         upgraded.start()
@@ -87,9 +88,9 @@ def test_audit_search_during_upgrade_finds_old_entries_and_reports_old_nodes(tmp
             return result if result["gaps"][-1]["reason"] != "unreachable" else None
 
         found = eventually(search_both, "the nodes are connected")
-        assert [entry["display_name"] for entry in found["entries"]] == ["root"]
-        gaps = [(gap["node"], gap["reason"]) for gap in found["gaps"]]
-        assert gaps == [("", "not_enabled"), (old.node_id, "older_release")]
+        entries = sorted((entry["node"], entry["display_name"]) for entry in found["entries"])
+        assert entries == [(upgraded.node_id, "root"), (old.node_id, "root")]
+        assert [gap["reason"] for gap in found["gaps"]] == ["not_enabled"]
 
 
 @pytest.mark.slow

@@ -1,66 +1,23 @@
-"""What release 0.6.0 left unpublished or unlinked is listed before the upgrade, and repaired after it."""
+"""The revocations that release 0.6.0 left unpublished, and the key that it left unlinked, are repaired."""
 
-import base64
-import time
+from pathlib import Path
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
-from support.ca_histories.material import Party, name_of
-from support.processes.running import eventually, running_cluster
-from support.released import install
-
-from holdfast.client.upgrade.corrections.from_0_6 import authorities
-from holdfast.client.upgrade.corrections.from_0_7 import certificate_contents
-from holdfast.client.upgrade.survey import Survey
+from support.processes.running import eventually
+from support.released.clusters import extract_case, upgraded_cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 
-def test_unpublished_revocations_are_listed_and_then_published():
-    root = Party(name_of("Root"), time.time())
-    successor = root.child("Root")
-    link = root.sign(successor)
-    published = root.sign(root.child("Issuing"))
-    leaf = root.issue()
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.6.0")) as running:
-        with running.client() as client:
-            write = client.logical.write
-            write("sys/import/begin", {"digest": "0" * 64})
-            write("sys/mounts/pki", {"type": "pki"})
-            der = base64.b64encode(leaf.certificate.public_bytes(Encoding.DER)).decode()
-            write("pki/import/certificates", {"certificates": [{"certificate": der}]})
-            write("sys/import/finish", {"digest": "0" * 64})
-            write("sys/import/activate", {})
-            imported = write("pki/config/ca", {"pem_bundle": root.bundle + link.pem + published.pem})
-            _, link_id, published_id = imported.data["imported_issuers"]
-            key_id = write("pki/keys/import", {"pem_bundle": successor.key_pem}).data["key_id"]
-            write("pki/revoke", {"serial_number": leaf.serial})
-            for issuer_id in (link_id, published_id):
-                write(f"pki/issuer/{issuer_id}/revoke", {})
-            survey = Survey(client, lambda *_: {}, None)
-            findings = [finding.partition(": ")[0] for finding in authorities.find_unpublished_revocations(survey)]
-            assert findings == [f"pki/issuer/{link_id}", f"pki/cert/{leaf.serial}"]
-            assert list(authorities.find_unlinked_keys(survey)) == [f"pki/key/{key_id}"]
-            write("pki/roles/client", {"server_flag": False, "client_flag": False, "ext_key_usage": "client_auth"})
-            write("pki/roles/device", {"ext_key_usage": "code_signing", "allowed_user_ids": "device-*"})
-            assert list(certificate_contents.find_unrestricted_roles(survey)) == ["pki/roles/client"]
-            assert list(certificate_contents.find_roles_with_user_ids(survey)) == ["pki/roles/device"]
-            assert not survey.gaps
+def test_revocations_are_published_and_the_key_is_linked(tmp_path: Path) -> None:
+    facts = extract_case("0.6.0", "revocations", tmp_path)
+    with upgraded_cluster(tmp_path / "cluster") as running, running.client() as client:
 
-        (node,) = running.cluster.nodes
-        install(node, None)
-        running.kill_and_start()
-        eventually(lambda: running.unseal(node) or True, "the node is unsealed")
-        running.cluster.wait_serving()
-        with running.client() as client:
+        def read_serials() -> list[int]:
+            pem = client.logical.read("pki/cert/crl").data["certificate"]
+            return sorted(entry.serial_number for entry in x509.load_pem_x509_crl(pem.encode()))
 
-            def read_serials():
-                pem = client.logical.read("pki/cert/crl").data["certificate"]
-                return sorted(entry.serial_number for entry in x509.load_pem_x509_crl(pem.encode()))
-
-            expected = sorted(signed.certificate.serial_number for signed in (link, published, leaf))
-            eventually(lambda: read_serials() == expected, "the revocations are published", 180, every_s=1)
-            issuer = client.logical.read(f"pki/issuer/{link_id}").data
-            assert (issuer["key_id"], issuer["ca_chain"]) == (key_id, [link.pem, root.root.pem])
-            assert not list(authorities.find_unpublished_revocations(Survey(client, lambda *_: {}, None)))
+        eventually(lambda: read_serials() == facts["revoked_serials"], "the revocations are published", 180, every_s=1)
+        issuer = client.logical.read(f"pki/issuer/{facts['issuer_id']}").data
+        assert (issuer["key_id"], issuer["ca_chain"]) == (facts["key_id"], facts["ca_chain"])

@@ -5,7 +5,7 @@ import re
 import pytest
 from reference import metrics
 from reference.generate import SOURCE_TABLES, generated_pages, stored_pages
-from support.checkout import ROOT
+from support.released import LAST_RELEASE, RELEASED, RELEASES
 
 
 @pytest.mark.slow
@@ -18,7 +18,8 @@ def test_the_generated_reference_is_current() -> None:
 
 
 def test_the_generator_finds_every_metric_that_released_nodes_expose() -> None:
-    released = re.findall(r"^metric (\S+) (\w+):", (ROOT / "tests/released/api-facea219.txt").read_text(), re.MULTILINE)
+    api = (RELEASED / f"api-{RELEASES[LAST_RELEASE]}.txt").read_text()
+    released = re.findall(r"^metric (\S+) (\w+):", api, re.MULTILINE)
     page = metrics.pages()["metrics.md"]
     assert released
     assert [name for name, kind in released if f"| `{name}` | {kind} |" not in page] == []

@@ -1,7 +1,7 @@
-"""Clients and data of released versions work with the current build (`tests/released`).
+"""The last release's programs, and the data of releases up to 0.7.0, work with the current build (`tests/released`).
 
-CI starts nodes on the oldest and the last release's data. The archive of 0.8.0 has only the kinds of state that it
-added (`test_released_level_7.py`), so that of 0.7.0 supplies the others.
+The archive of 0.7.0 has every earlier kind of state, so CI starts nodes on it and on the oldest. Later archives have
+only the kinds that their release added, and a test file each.
 """
 
 import json
@@ -21,12 +21,12 @@ from support.released import (
     LAST_RELEASE,
     RELEASED,
     RELEASES,
-    SUPPORTED_LEVELS,
     api_surface,
     extract,
     rewound,
     self_initialized,
     source_path,
+    surface,
 )
 from support.released import level_2 as released_level_2
 from support.released import level_3 as released_level_3
@@ -34,15 +34,13 @@ from support.released import level_4 as released_level_4
 from support.released import level_5 as released_level_5
 from support.released import level_6 as released_level_6
 from support.released import state as released_state
-from support.released.source_names import find_loggers
-from support.released.surface import surface
+from support.released.breaks import Missing, find_protocol_breaks, find_unannounced
 
 from holdfast.client.local import LocalCluster
-from holdfast.storage.feature_level import NEWEST_LEVEL
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 
 ROOT = Path(__file__).parents[3]
-COMMITS = list(RELEASES.values())
-BIN = Path(sys.executable).parent
+LAST_COMMIT = RELEASES[LAST_RELEASE]
 
 ROLE_ID, SECRET_ID = "820a7a0c-9957-4dec-94c8-35b37f880034", "5f73f826-13c4-4923-a16e-8f277706db57"
 PERIODIC_TOKEN = "hfs.S5dYWyIBQjPGSOHhWeCc4pmvc6cGDZakFNmKZdnj_-8"
@@ -55,28 +53,30 @@ def select_releases(releases: Iterable[str], *in_ci: str) -> list[Any]:
     return [one if one in in_ci else pytest.param(one, marks=pytest.mark.exhaustive) for one in releases]
 
 
-@pytest.fixture(scope="module")
-def current_surface() -> set[str]:
-    return surface()
+def assert_announced(missing: Missing) -> None:
+    unannounced = find_unannounced(missing, (ROOT / "CHANGELOG.md").read_text())
+    assert not unannounced, "keep these, or name them in backticks in CHANGELOG.md, with the upgrade step"
 
 
-@pytest.mark.parametrize("commit", COMMITS)
-def test_released_names_arguments_commands_and_flags_remain(commit: str, current_surface: set[str]) -> None:
-    released = set((RELEASED / f"surface-{commit}.txt").read_text().splitlines())
-    assert sorted(released - current_surface) == []
+def test_documented_names_commands_and_settings_remain() -> None:
+    released = set((RELEASED / f"surface-{LAST_COMMIT}.txt").read_text().splitlines())
+    assert_announced(surface.name_missing(released - surface.list_implemented()))
 
 
-@pytest.mark.parametrize("commit", COMMITS)
-def test_the_grpc_services_of_a_release_are_not_broken(commit: str) -> None:
-    against = RELEASED / f"protocol-{commit}.binpb"
-    done = subprocess.run([BIN / "buf", "breaking", "--against", against], cwd=ROOT, capture_output=True, text=True)
-    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+def test_surface_for_the_next_release_has_only_what_the_manual_shows() -> None:
+    documented = surface.list_documented()
+    assert {"flag holdfast kv get --mount", "setting api.bind", "name holdfast.client.Client.kv.get"} <= documented
+    assert documented < surface.list_implemented()
 
 
-def test_released_logger_names_remain() -> None:
-    released = find_loggers(source_path(LAST_RELEASE))
-    assert len(released) > 100
-    assert sorted(released - find_loggers(ROOT / "src")) == [], "a moved module passes its former name to get_logger"
+def test_grpc_services_are_not_broken() -> None:
+    assert_announced(find_protocol_breaks(RELEASED / f"protocol-{LAST_COMMIT}.binpb"))
+
+
+@pytest.mark.slow
+def test_routes_parameters_and_metrics_remain() -> None:
+    released = (RELEASED / f"api-{LAST_COMMIT}.txt").read_text()
+    assert_announced(api_surface.find_missing(released, api_surface.surface()))
 
 
 class Command:
@@ -162,7 +162,7 @@ def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> No
     with Node(tmp_path / "upgraded", folder / "data") as node:
         released_state.check(node, facts)
         assert node.http("POST", "/v1/sys/feature-level", {"levle": 1})[0] == 400
-        assert node.read("sys/feature-level")["level"] == 1
+        assert node.read("sys/feature-level")["level"] == FLOOR_LEVEL
         assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
         released_state.check_transit_decrypts(node, facts)
     with Node(tmp_path / "restored") as node:
@@ -201,7 +201,7 @@ def archive(release: str, tmp_path: Path) -> tuple[Path, dict[str, Any]]:
 def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
     with node_for_archive(tmp_path / "upgraded", folder / "data") as node:
-        assert node.read("sys/feature-level")["level"] == SUPPORTED_LEVELS[release]
+        assert node.read("sys/feature-level")["level"] == FLOOR_LEVEL
         CHECKS[release].check(node, facts)
         CHECKS[release].check_primary(node)
         if "history" in facts:
@@ -271,18 +271,6 @@ def test_released_snapshot_of_a_rewound_cluster_recovers_its_keys(archive, tmp_p
         rewound.check(node, facts["rewound"])
 
 
-@pytest.mark.slow
-def test_released_routes_parameters_and_metrics_remain() -> None:
-    current = api_surface.surface()
-    released = [line for commit in COMMITS[1:] for line in (RELEASED / f"api-{commit}.txt").read_text().splitlines()]
-    gone = []
-    for name, _, items in (line.partition(":") for line in released):
-        gone += (
-            [f"{name}: {item}" for item in items.split() if item not in current[name]] if name in current else [name]
-        )
-    assert gone == []
-
-
 PROGRAM = """
 import asyncio
 from holdfast.client import AsyncClient, Client, errors
@@ -320,9 +308,8 @@ asyncio.run(main())
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", select_releases(RELEASES, "0.1.0", LAST_RELEASE))
-def test_released_client_and_cli_work_with_current_nodes(running: Running, release: str, tmp_path: Path) -> None:
-    source = source_path(release)
+def test_released_client_and_cli_work_with_current_nodes(running: Running, tmp_path: Path) -> None:
+    source = source_path(LAST_RELEASE)
     addresses = ",".join(node.api_address for node in running.cluster.nodes)
     old = Command(
         {
@@ -334,8 +321,6 @@ def test_released_client_and_cli_work_with_current_nodes(running: Running, relea
         pythonpath=source,
     )
     old.program(f"import holdfast; assert holdfast.__file__.startswith({str(source)!r}), holdfast.__file__")
-    with running.client() as client:
-        client.logical.delete("secret/metadata/old/db")  # which the test of another release has written
     old.program(PROGRAM)
     assert old.secret("secret/old/db") == {"username": "admin", "password": "pw-2"}
     assert old.run("kv", "metadata", "put", "-max-versions=3", "secret/old/db").returncode == 0

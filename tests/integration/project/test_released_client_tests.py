@@ -1,7 +1,6 @@
 """The last release's client tests pass, with its client, against nodes of the current build."""
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -30,8 +29,6 @@ def test_client_tests_of_the_last_release_pass(directories: str, tmp_path: Path)
     for name, (wrong, right) in CORRECTED.items():
         file = release / "tests/integration" / name
         file.write_text(file.read_text().replace(wrong, right))
-    # The release's own version needs a Python with `posix_spawn(setsid=True)`, unlike conda-forge's.
-    shutil.copy(ROOT / "client/system/parent_watch.py", release / "client/system")
     for installed in (".venv", "tests/clients"):  # third-party programs
         (release / installed).symlink_to(ROOT / installed)
     environment = os.environ | {

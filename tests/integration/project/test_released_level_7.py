@@ -12,10 +12,10 @@ import pytest
 from support.fakes.webhook_receiver import WebhookReceiver
 from support.processes.http_node import Node
 from support.processes.running import eventually
-from support.released import SUPPORTED_LEVELS, extract, level_2, level_7, subscriptions, user_files
+from support.released import extract, level_2, level_7, subscriptions, user_files
 from support.released.subscriptions import SUBSCRIPTIONS, archived_receiver
 
-from holdfast.storage.feature_level import NEWEST_LEVEL
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +41,7 @@ def test_primary_data_and_user_files_work(folder: Path, facts, receiver: Webhook
     node = Node(tmp_path / "upgraded", folder / "data")
     node.add_listener(bind=user_files.CONTEXT_ADDRESS, tls_disable=True)
     with node:
-        assert node.read("sys/feature-level")["level"] == SUPPORTED_LEVELS["0.8.0"]
+        assert node.read("sys/feature-level")["level"] == FLOOR_LEVEL
         subscriptions.check(node, receiver, facts, has_gap=False)
         level_7.check(node, facts)
         user_files.check(node, folder, facts)
@@ -53,6 +53,7 @@ def test_announced_item_is_not_announced_again(folder: Path, receiver: WebhookRe
         subscriptions.check_announced_item(node, receiver)
 
 
+@pytest.mark.exhaustive
 def test_promoted_secondary_works_and_gets_the_unsent_changes(
     folder: Path, facts, receiver: WebhookReceiver, tmp_path: Path
 ) -> None:
@@ -65,6 +66,7 @@ def test_promoted_secondary_works_and_gets_the_unsent_changes(
             level_7.check_unsent_changes(old_primary, promoted, folder / "keys.json")
 
 
+@pytest.mark.exhaustive
 def test_snapshot_works_at_the_newest_level(folder: Path, facts, receiver: WebhookReceiver, tmp_path: Path) -> None:
     with Node(tmp_path / "restored") as node:
         node.restore(folder / "state.hfsnap", folder / "keys.json")
@@ -77,6 +79,7 @@ def test_snapshot_works_at_the_newest_level(folder: Path, facts, receiver: Webho
         level_7.check(node, facts)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("snapshot", ["earlier", "replaced"])
 def test_second_restore_is_ordered_by_the_records_of_the_first(
     snapshot: str, folder: Path, facts, tmp_path: Path

@@ -1,4 +1,4 @@
-"""A real node with a worker, whose clock is ahead during or after its upgrade from 0.6.0."""
+"""A real node with a worker, whose clock is ahead during or after its upgrade from the last release."""
 
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -14,7 +14,7 @@ from support.processes.running import (
     write_probe_secret,
 )
 from support.pytest_plugins.prerequisites import require
-from support.released import install
+from support.released import LAST_RELEASE, install
 
 from holdfast.chaos.nemesis.clocks import SOURCE, WallClock
 from holdfast.chaos.nemesis.preload import compile_shim, preload
@@ -33,7 +33,7 @@ def test_upgraded_leader_and_its_worker_use_the_time_of_the_earlier_release(tmp_
 
     def prepare(cluster: LocalCluster) -> None:
         for node in cluster.nodes:
-            install(node, "0.6.0")
+            install(node, LAST_RELEASE)
 
     with running_cluster(3, prepare) as running, running.client() as root:
         upgraded, *released = running.cluster.nodes
@@ -80,7 +80,7 @@ def test_upgraded_leader_and_its_worker_use_the_time_of_the_earlier_release(tmp_
 def test_first_start_with_a_fast_clock_holds_purges_in_every_process(tmp_path: Path) -> None:
     require("cc")
     clock = WallClock(tmp_path / "clock")
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.6.0")) as running:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], LAST_RELEASE)) as running:
         (node,) = running.cluster.nodes
         with running.client() as client:
             client.logical.write("secret/config", {"recovery_window": "168h", "purge_protection": True})

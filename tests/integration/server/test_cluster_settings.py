@@ -10,7 +10,6 @@ import yaml
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 from support.processes.command import Holdfast, holdfastd
 from support.processes.running import Running, configure, eventually, running_cluster
-from support.released import install
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode, free_ports
@@ -19,19 +18,12 @@ from holdfast.server.diagnose.report import diagnose
 pytestmark = pytest.mark.slow
 
 DIFFERING = ["audit.devices", "cluster.join_ids", "max_lease_ttl", "snapshots.target"]
-RELEASE = "0.5.0"
 
 
 @pytest.fixture
-def release() -> str | None:
-    return None
-
-
-@pytest.fixture
-def founded(tmp_path: Path, release: str | None) -> Iterator[Running]:
+def founded(tmp_path: Path) -> Iterator[Running]:
     def prepare(cluster: LocalCluster) -> None:
         (node,) = cluster.nodes
-        install(node, release)
         configure_peers(node, join_ids=["node-*"])
         configure(
             node,
@@ -142,47 +134,19 @@ def test_signals_name_what_a_nodes_own_file_lacks(founded: Running, add) -> None
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("release", [RELEASE])
-def test_node_joins_a_release_that_sends_no_settings(founded: Running) -> None:
-    added = add_voter(founded, by_token)
-    assert "sends no settings" in added.config_file.read_text()
-    for leader in founded.cluster.nodes:
-        assert lifetimes_under(founded, leader) == {1, 768}
-    assert founded.seal_status(added).differing_settings == ()
-
-
-@pytest.mark.exhaustive
-@pytest.mark.parametrize(
-    ("release", "primary_release", "secondary_release"),
-    [(None, None, None), (RELEASE, RELEASE, None), (RELEASE, None, RELEASE)],
-)
-def test_secondary_inherits_file_device_if_both_releases_can(
-    founded: Running, release: str | None, primary_release: str | None, secondary_release: str | None
-) -> None:
-    def prepare(cluster: LocalCluster) -> None:
-        for node in cluster.nodes:
-            install(node, secondary_release)
-
-    if primary_release != release:  # a new primary's feature level would exclude the older secondary
-        (node,) = founded.cluster.nodes
-        node.stop()
-        install(node, primary_release)
-        founded.restart([node])
-        founded.cluster.wait_serving()
+def test_secondary_inherits_file_device(founded: Running) -> None:
     london = Holdfast(founded)
     london("audit enable -path=shared file file_path=stdout")
     london("operator replication enable-primary")
     token = london.run("operator replication secondary-token -performance rome").out.strip()
-    with running_cluster(2, prepare) as rome:
+    with running_cluster(2) as rome:
         enabled = Holdfast(rome).run("operator replication enable-secondary -performance", token)
         assert enabled.code == 0, enabled.err
-        assert ("has no audit device" in enabled.err) == bool(primary_release)
+        assert "has no audit device" not in enabled.err
         for node in rome.cluster.nodes:
             with rome.client(node.api_address) as client:
                 client.kv.put(f"through-{node.node_id}", {"key": "value"})
-        is_audited = "through-node-2" in "".join(node.log_tail(1000) for node in rome.cluster.nodes)
-        assert is_audited == (primary_release == secondary_release)
-        if is_audited:
-            Holdfast(rome)("audit disable shared")
-            for node in rome.cluster.nodes:
-                eventually(lambda node=node: rome.seal_status(node).differing_settings, "it is reported", every_s=0.5)
+        assert "through-node-2" in "".join(node.log_tail(1000) for node in rome.cluster.nodes)
+        Holdfast(rome)("audit disable shared")
+        for node in rome.cluster.nodes:
+            eventually(lambda node=node: rome.seal_status(node).differing_settings, "it is reported", every_s=0.5)

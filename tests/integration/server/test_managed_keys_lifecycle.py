@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.node.managed_keys import ECDSA, KEYS, with_hsm
 from support.processes.running import Running, configure, eventually, running_cluster
-from support.released import install
+from support.released.clusters import extract_case, upgraded_cluster
 from support.servers.softhsm import SoftHsm, make_softhsm
 
 from holdfast.client import Client, errors
@@ -68,38 +68,23 @@ def restart(running: Running) -> None:
     running.cluster.wait_serving()
 
 
-def test_name_that_0_8_stored_is_granted_only_by_removing_and_adding_it(softhsm: SoftHsm) -> None:
-    def prepare(cluster: LocalCluster) -> None:
-        with_hsm(softhsm)(cluster)
-        install(cluster.nodes[0], "0.8.0")
+def test_name_that_0_8_stored_is_granted_only_by_removing_and_adding_it(softhsm: SoftHsm, tmp_path: Path) -> None:
+    extract_case("0.8.0", "allowed-managed-keys", tmp_path)
+    with upgraded_cluster(tmp_path / "cluster", with_hsm(softhsm)) as running, running.client() as client:
+        register(client, "ca")
+        tuning = client.logical.read("sys/mounts/pki/tune").data
+        assert tuning["allowed_managed_keys"] == ["ca"]
+        client.logical.write("sys/mounts/pki/tune", {**tuning, "description": "an unrelated change"})
+        with pytest.raises(errors.InvalidArgument, match="remove it first"):
+            client.logical.write("pki/root/generate/kms", ROOT_CA)
 
-    with running_cluster(1, prepare) as running:
-        with running.client() as client:
-            client.logical.write("sys/mounts/pki", {"type": "pki", "config": {"allowed_managed_keys": ["ca"]}})
-        install(running.cluster.nodes[0], None)
-        restart(running)
-        with running.client() as client:
-            with pytest.raises(errors.FailedPrecondition, match="level"):
-                register(client, "ca")
-            assert not softhsm.locked_keys("ca")
-            raised = run_command(running, "operator", "feature-level", "raise")
-            assert raised.returncode == 0, raised.stderr
-            eventually(lambda: register(client, "ca") or True, "the key is registered")
-
-            tuning = client.logical.read("sys/mounts/pki/tune").data
-            assert tuning["allowed_managed_keys"] == ["ca"]
-            client.logical.write("sys/mounts/pki/tune", {**tuning, "description": "an unrelated change"})
-            with pytest.raises(errors.InvalidArgument, match="remove it first"):
-                client.logical.write("pki/root/generate/kms", ROOT_CA)
-
-            client.logical.write("sys/config/strict-requests", {"enabled": True})
-            for command in (
-                "write sys/mounts/pki/tune allowed_managed_keys=",
-                "secrets tune -allowed-managed-keys=ca pki",
-            ):
-                done = run_command(running, *command.split())
-                assert done.returncode == 0, done.stderr
-            assert client.logical.write("pki/root/generate/kms", ROOT_CA).data["certificate"]
+        for command in (
+            "write sys/mounts/pki/tune allowed_managed_keys=",
+            "secrets tune -allowed-managed-keys=ca pki",
+        ):
+            done = run_command(running, *command.split())
+            assert done.returncode == 0, done.stderr
+        assert client.logical.write("pki/root/generate/kms", ROOT_CA).data["certificate"]
 
 
 def test_dry_run_names_keys_that_secondary_cannot_use(softhsm: SoftHsm, tmp_path: Path) -> None:

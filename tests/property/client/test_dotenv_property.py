@@ -51,8 +51,8 @@ def test_values_match_compose(texts: list[str], tmp_path: Path) -> None:
         assert read(text) == expected, repr(text)
 
 
-def test_files_that_release_0_4_0_imports_keep_their_values(texts: list[str]) -> None:
-    imported = {text: data for text, data in zip(texts, read_with_release(texts, "0.4.0"), strict=True) if data}
+def test_files_that_the_last_release_imports_keep_their_values(texts: list[str]) -> None:
+    imported = {text: data for text, data in zip(texts, read_with_release(texts), strict=True) if data}
     assert len(imported) > CASES / 20
     for text, expected in imported.items():
         assert read(text) == expected, repr(text)

@@ -49,9 +49,9 @@ def read_with_python_dotenv(texts: Sequence[str]) -> list[dict[str, str | None]]
         return [dict(dotenv_values(stream=io.StringIO(text))) for text in texts]
 
 
-def read_with_release(texts: Sequence[str], release: str) -> list[dict[str, str] | None]:
-    """Return None for a file that the release rejects."""
-    environment = {**os.environ, "PYTHONPATH": str(released.source_path(release))}
+def read_with_release(texts: Sequence[str]) -> list[dict[str, str] | None]:
+    """Return None for a file that the last release rejects."""
+    environment = {**os.environ, "PYTHONPATH": str(released.source_path(released.LAST_RELEASE))}
     command = [sys.executable, "-P", "-c", _RELEASED_PARSER, environment["PYTHONPATH"]]
     output = subprocess.check_output(command, input=json.dumps(texts), env=environment, text=True)
     return [json.loads(line) for line in output.splitlines()]

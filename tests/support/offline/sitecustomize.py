@@ -29,9 +29,6 @@ def _resolve_unless_cloud(host, *more, **named):
 
 _socket.getaddrinfo = _resolve_unless_cloud  # HTTP clients call it for literal addresses too
 
-if "released-sources" in os.environ.get("PYTHONPATH", ""):  # a process that runs `support.released.source_path`
-    import memfd_fallback  # noqa: F401
-
 if "COVERAGE_PROCESS_CONFIG" in os.environ and __name__ == "sitecustomize":  # a process below `make coverage`
     import coverage_on_kill
 

@@ -43,10 +43,13 @@ class Node:
         api = yaml.safe_load(self._cluster.nodes[0].config_file.read_text())["api"]
         self.configure(api=api | {"listeners": [*api.get("listeners", ()), listener]})
 
+    def add_environment(self, **variables: str) -> None:
+        """Set these variables from the next start."""
+        self._cluster.nodes[0].environment |= variables
+
     def add_plugin(self, name: str, directory: Path, **environment: str) -> None:
         """Load a Python plugin from a directory at the next start."""
-        node = self._cluster.nodes[0]
-        node.environment |= environment | {"PYTHONPATH": f"{directory}:{os.environ['PYTHONPATH']}"}
+        self.add_environment(**environment, PYTHONPATH=f"{directory}:{os.environ['PYTHONPATH']}")
         self._plugins.append(name)
         self.configure(plugins=self._plugins)
 

@@ -1,4 +1,4 @@
-"""The archives in `tests/released`, and the released code as processes."""
+"""The archives in `tests/released`, and the last release's code as processes."""
 
 import fcntl
 import functools
@@ -48,7 +48,7 @@ def extract(name: str, folder: Path) -> Path:
 
 @functools.cache
 def source_path(release: str) -> Path:
-    """The PYTHONPATH entry that selects a release's code. Do not change its files.
+    """The PYTHONPATH entry that selects a release's code. Only the last release's is archived. Do not change it.
 
     All test processes share the directory, because compiling a release costs several times as much as starting it.
     """
@@ -64,7 +64,7 @@ def source_path(release: str) -> Path:
 
 
 def install(node: LocalNode, release: str | None) -> None:
-    """Make a node run a release's code from its next start; None selects the current code."""
+    """Make a node run the last release's code from its next start; None selects the current code."""
     node.daemon = daemon_command()
     if release is not None:
         node.daemon = [

@@ -16,6 +16,7 @@ from botocore.exceptions import ClientError
 from prometheus_client.parser import text_string_to_metric_families
 from support.processes.http_node import Node
 from support.processes.running import eventually
+from support.released.breaks import Missing
 
 Entries = Iterator[tuple[str, Iterable[str]]]
 
@@ -129,6 +130,27 @@ def surface() -> dict[str, set[str]]:
             for name, items in (*vault(one), *aws(one), *azure(one), *metrics(one, two)):
                 found.setdefault(name, set()).update(items)
     return found
+
+
+def _list_short_names(entry: str) -> list[str]:
+    """Return what the change log may call an entry. It may name a route without the mount, which users choose."""
+    kind, name, *_ = entry.split()
+    if kind != "vault":
+        return [name.lstrip("/")]
+    path = name.removeprefix("/v1/")
+    return [form for form in (path, re.sub(r"^(auth/)?[^/]+/", "", path)) if re.search(r"\w", form)]
+
+
+def find_missing(released: str, current: dict[str, set[str]]) -> Missing:
+    """Return the entries, parameters and labels of a release's file that a `surface` lacks."""
+    missing = {}
+    for line in released.splitlines():
+        entry, _, items = line.partition(":")
+        if entry in current:
+            missing |= {f"{entry}: {item}": [item] for item in items.split() if item not in current[entry]}
+        else:
+            missing[entry] = _list_short_names(entry)
+    return missing
 
 
 if __name__ == "__main__":

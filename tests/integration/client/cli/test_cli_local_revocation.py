@@ -1,11 +1,10 @@
-"""`lease revoke -local` and its variable reach the node, and do no harm on a release that lacks the parameter."""
+"""`lease revoke -local` and its variable reach the node."""
 
 from pathlib import Path
 
 import pytest
 from support.processes.command import run_cli
 from support.processes.running import Running, running_cluster
-from support.released import install
 
 pytestmark = pytest.mark.slow
 
@@ -34,9 +33,3 @@ def test_flag_and_variable_send_the_parameter(tmp_path: Path) -> None:
         assert NO_LEASES in revoke(running, tmp_path, token, "TRUE")
         assert "permission denied" in revoke(running, tmp_path, token, "0")
         assert "must be true or false" in revoke(running, tmp_path, token, "here")
-
-
-@pytest.mark.exhaustive
-def test_variable_can_be_set_before_the_upgrade(tmp_path: Path) -> None:
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.4.0")) as running:
-        assert NO_LEASES in revoke(running, tmp_path, running.token, "true")

@@ -3,14 +3,13 @@
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 import yaml
 from support.processes.running import (
     Running,
-    assert_nothing_lost,
     await_serving,
     configure,
     configured,
@@ -19,7 +18,7 @@ from support.processes.running import (
     write_probe_secret,
 )
 from support.processes.trimmed import events, last_index, write_until_trimmed
-from support.released import install
+from support.released.clusters import extract_case, start_and_unseal, stopped_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
@@ -34,9 +33,12 @@ def history_id(running: Running, node: LocalNode) -> str:
         return client.raft.replica_state().history_id
 
 
-def install_0_4_0(cluster: LocalCluster) -> None:
-    for node in cluster.nodes:
-        install(node, "0.4.0")
+@pytest.fixture
+def without_id(tmp_path: Path) -> Iterator[Running]:
+    """Three stopped voters of release 0.4.0, which stored no history ID. Their snapshot is `before.hfsnap`."""
+    extract_case("0.4.0", "voters", tmp_path)
+    with stopped_cluster(tmp_path / "cluster") as running:
+        yield running
 
 
 def start(running: Running, nodes: Sequence[LocalNode]) -> LocalCluster:
@@ -50,7 +52,6 @@ def rebuild(running: Running, nodes: Sequence[LocalNode]) -> LocalCluster:
     for node in nodes:
         node.kill()
         shutil.rmtree(node.data_dir)
-        install(node, None)
     return start(running, nodes)
 
 
@@ -109,87 +110,54 @@ def test_restored_cluster_rejects_an_old_member_until_its_disk_is_replaced(tmp_p
 
 
 @pytest.mark.exhaustive
-def test_only_copy_from_0_4_0_survives_an_empty_cluster_and_is_recovered() -> None:
-    with running_cluster(prepare=install_0_4_0) as running:
-        old, *others = running.cluster.nodes
-        write_probe_secret(running)
-        await_serving(running, [old])
-        old.kill()
-        rebuild(running, others)
-        empty_id = eventually(lambda: history_id(running, others[0]), "the empty majority founds a cluster")
-        start(running, [old])
-        eventually(lambda: "malformed" in old.log_tail(100), "the release cannot read the new leader's messages")
-        assert not running.seal_status(old).leader_id
-        old.stop()
-        install(old, None)
-        start(running, [old])
-        await_rejection(running, old, others)
+def test_only_copy_without_an_id_survives_an_empty_cluster_and_is_recovered(without_id: Running) -> None:
+    running = without_id
+    old, *others = running.cluster.nodes
+    rebuild(running, others)
+    empty_id = eventually(lambda: history_id(running, others[0]), "the empty majority founds a cluster")
+    start(running, [old])
+    await_rejection(running, old, others)
 
-        name = running.seal_status(old).cluster_name
-        running.cluster.stop()
-        recover(old, name)
-        running.restart([old])
-        await_serving(running, [old])
-        start(running, others)
-        eventually(lambda: running.seal_status(others[0]).leader_id, "another history's recovery stops no node")
-        assert {history_id(running, node) for node in others} == {empty_id}
+    name = running.seal_status(old).cluster_name
+    running.cluster.stop()
+    recover(old, name)
+    start_and_unseal(running, [old])
+    await_serving(running, [old])
+    start(running, others)
+    eventually(lambda: running.seal_status(others[0]).leader_id, "another history's recovery stops no node")
+    assert {history_id(running, node) for node in others} == {empty_id}
 
 
 @pytest.mark.exhaustive
-def test_cluster_of_0_4_0_gets_an_id_after_a_rolling_upgrade(tmp_path: Path) -> None:
-    with running_cluster(prepare=install_0_4_0) as running, running.client() as client:
-        nodes = running.cluster.nodes
-        write_probe_secret(running)
-        client.snapshots.save(tmp_path / "before.hfsnap")
-        writers = running.writers("upgrade")
-        for node in nodes:
-            node.stop()
-            install(node, None)
-            running.restart([node])
-            await_serving(running, [node])
-        assert {history_id(running, node) for node in nodes} == {""}
-        eventually(lambda: client.logical.write("sys/feature-level", {}), "the level is raised")
-        (assigned,) = {eventually(lambda node=node: history_id(running, node), "it has an ID") for node in nodes}
-        assert assert_nothing_lost(running, writers)
+def test_upgraded_cluster_gets_an_id_and_keeps_it_through_a_restore(without_id: Running, tmp_path: Path) -> None:
+    running, nodes = without_id, without_id.cluster.nodes
+    start_and_unseal(running, nodes)
+    await_serving(running, nodes)
+    (assigned,) = {eventually(lambda node=node: history_id(running, node), "it has an ID") for node in nodes}
 
-        replace_disk(running, nodes[0])
+    replace_disk(running, nodes[0])
+    with running.client() as client:
         client.snapshots.restore(tmp_path / "before.hfsnap")
-        await_serving(running, nodes)
-        assert {history_id(running, node) for node in nodes} == {assigned}
+    await_serving(running, nodes)
+    assert {history_id(running, node) for node in nodes} == {assigned}
 
 
 @pytest.mark.exhaustive
-def test_member_that_missed_the_assignment_catches_up_by_log_and_by_snapshot(tmp_path: Path) -> None:
-    """The level is raised only while all members are up, so the member returns with its disk from before that."""
+@pytest.mark.parametrize("by_snapshot", [False, True])
+def test_member_that_missed_the_assignment_catches_up(without_id: Running, by_snapshot: bool) -> None:
+    running = without_id
+    late, *others = running.cluster.nodes
+    configured(raft={"log_tail": 100})(running.cluster)
+    start_and_unseal(running, others)
+    assigned = eventually(lambda: history_id(running, others[0]), "the cluster has an ID")
+    if by_snapshot:
+        write_until_trimmed(running, eventually(lambda: last_index(running, others[0]), "the log's end is known"))
 
-    def prepare(cluster: LocalCluster) -> None:
-        configured(raft={"log_tail": 100})(cluster)
-        install_0_4_0(cluster)
-
-    with running_cluster(prepare=prepare) as running, running.client() as client:
-        late, *others = running.cluster.nodes
-        write_probe_secret(running)
-        for node in (*others, late):
-            node.stop()
-            shutil.copytree(node.data_dir, tmp_path / node.node_id)
-            install(node, None)
-            running.restart([node])
-            await_serving(running, [node])
-        eventually(lambda: client.logical.write("sys/feature-level", {}), "the level is raised")
-        assigned = eventually(lambda: history_id(running, others[0]), "the cluster has an ID")
-
-        for by_snapshot in (False, True):
-            index = eventually(lambda: last_index(running, late), "the leader knows the member's position")
-            late.stop()
-            shutil.rmtree(late.data_dir)
-            shutil.copytree(tmp_path / late.node_id, late.data_dir)
-            client.kv.put("missed", {"by_snapshot": by_snapshot})
-            if by_snapshot:
-                write_until_trimmed(running, index)
-            running.restart([late])
-            await_serving(running, [late])
-            assert history_id(running, late) == assigned
-            assert bool(events(late, "snapshot_installed")) == by_snapshot
+    start(running, [late])
+    eventually(lambda: history_id(running, late) == assigned, "the member catches up")
+    running.unseal(late)
+    await_serving(running, [late])
+    assert bool(events(late, "snapshot_installed")) == by_snapshot
 
 
 @pytest.mark.exhaustive

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from support.processes.running import Running, configure, eventually, running_cluster
-from support.released import install
+from support.released import LAST_RELEASE, install
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode, free_ports
@@ -118,7 +118,7 @@ def test_restored_node_with_own_writes_serves_nothing_and_keeps_them(tmp_path: P
 
 @pytest.mark.exhaustive
 def test_last_release_opens_the_directory_of_an_outdated_node(tmp_path: Path) -> None:
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.8.0")) as running:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], LAST_RELEASE)) as running:
         (first,) = running.cluster.nodes
         second = restore_after_growth(running, tmp_path / "image")
         install(first, None)
@@ -128,9 +128,9 @@ def test_last_release_opens_the_directory_of_an_outdated_node(tmp_path: Path) ->
         first.stop()
         second.stop()
         for node in (first, second):
-            install(node, "0.8.0")
+            install(node, LAST_RELEASE)
             start(running, node)
-            assert status(running, node)["version"].endswith("0.8.0")
+            assert status(running, node)["version"].endswith(LAST_RELEASE)
             assert status(running, node)["initialized"]
             assert not status(running, node)["leader_id"]
             node.kill()

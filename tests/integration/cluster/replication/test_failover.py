@@ -18,7 +18,7 @@ from support.manual.runbooks import Terminal, block
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.partition import partitionable_cluster
 from support.processes.running import Running, configure, eventually, running_cluster
-from support.released import source_path
+from support.released import LAST_RELEASE, source_path
 
 from holdfast.client import AsyncClient, Client, errors
 from holdfast.client.local import LocalCluster
@@ -172,17 +172,17 @@ def read_first_warning_of_promote(secondary: Running, home: Path) -> str:
             process.kill()
 
 
-def promote_with_release(release: str, secondary: Running, home: Path, *flags: str, code: int) -> str:
-    """Run the `promote` command of an earlier release, assert its exit code, and return its output."""
+def promote_with_last_release(secondary: Running, home: Path, *flags: str) -> str:
+    """Run the `promote` command of the last release, and return its output."""
     process = subprocess.run(
         promote_command(secondary, *flags),
         input=(home / "operation-token.txt").read_text(),
-        env={"PYTHONPATH": str(source_path(release)), "HOME": str(home)},
+        env={"PYTHONPATH": str(source_path(LAST_RELEASE)), "HOME": str(home)},
         capture_output=True,
         text=True,
         check=False,
     )
-    assert process.returncode == code, process
+    assert process.returncode == 0, process
     return process.stdout + process.stderr
 
 
@@ -202,8 +202,7 @@ def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token
         shown = terminal.run(block("promote").replace("promote", "promote -no-wait"))
         assert "fencing the primary for another" in shown
         assert "not a primary yet" in read_first_warning_of_promote(paris, tmp_path)
-        assert "not a primary yet" in promote_with_release("0.3.0", paris, tmp_path, code=2)
-        assert "fencing the primary" in promote_with_release("0.4.0", paris, tmp_path, "-no-wait", code=0)
+        assert "fencing the primary" in promote_with_last_release(paris, tmp_path, "-no-wait")
         assert "Promotion" not in terminal.run(block("cancel"))
 
         paris.cluster.nodes[0].kill()

@@ -18,11 +18,10 @@ import pytest
 from support.manual.administrator import log_in
 from support.manual.logins import as_root
 from support.processes.running import Running, configured, eventually, running_cluster
-from support.released import install
 from support.servers.postgres import postgres
 
 from holdfast.client import errors
-from holdfast.client.replication import DR, operation_token
+from holdfast.client.replication import DR
 
 pytestmark = pytest.mark.slow
 
@@ -194,21 +193,3 @@ def test_a_restore_warns_without_drill_and_begins_one_over_http(tmp_path: Path) 
         context = ssl.create_default_context(cafile=london.cluster.ca_file)
         urllib.request.urlopen(request, context=context, timeout=120).close()
         assert read(london, "sys/drill") == {"drill": True, "origin": "restore"}
-
-
-@pytest.mark.exhaustive
-def test_drills_interoperate_with_release_0_3_0(tmp_path: Path) -> None:
-    with running_cluster(1, lambda local: install(local.nodes[0], "0.3.0")) as london, running_cluster(1) as paris:
-        follow(paris, london)
-        with london.client() as client:
-            client.snapshots.save(tmp_path / "a.hfsnap")
-            with pytest.raises(errors.InvalidArgument):  # it must not restore the file without the drill
-                client.snapshots.restore(tmp_path / "a.hfsnap", drill=True)
-        write(london, f"{DR}/primary/revoke-secondary", id="paris")
-        eventually(lambda: read(paris, f"{DR}/status")["trouble"], "paris has lost its primary")
-        with paris.client() as client:
-            token = operation_token(client, paris.shares)
-        with pytest.raises(errors.FailedPrecondition, match="add force"):
-            write(paris, f"{DR}/secondary/promote-drill", dr_operation_token=token)
-        assert write(paris, f"{DR}/secondary/promote-drill", dr_operation_token=token, force=True)["drill"]
-        assert read(paris, "sys/feature-level")["level"] == 3

@@ -1,20 +1,24 @@
-"""Clusters that release 0.2.0 set up for replication upgrade in place, secondaries first, and keep their keys."""
+"""Replicating clusters keep their data and keys through an upgrade: from archives, and beside the last release."""
+
+from pathlib import Path
 
 import pytest
 from support.processes.running import Running, eventually, running_cluster
-from support.released import install
+from support.released import LAST_RELEASE, install
+from support.released.clusters import extract_case, upgraded_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.replication import promote
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 DR, PERFORMANCE = "sys/replication/dr", "sys/replication/performance"
 
 
 def use_release(cluster: LocalCluster) -> None:
-    install(cluster.nodes[0], "0.2.0")
+    install(cluster.nodes[0], LAST_RELEASE)
 
 
 def upgrade(running: Running) -> None:
@@ -51,50 +55,46 @@ def catch_up(secondary: Running, primary: Running, base: str) -> None:
         eventually(reported, "the secondary catches up")
 
 
-@pytest.mark.exhaustive
-def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None:
-    with (
-        running_cluster(1, use_release) as london,
-        running_cluster(1, use_release) as paris,
-        running_cluster(1, use_release) as rome,
-    ):
-        write(london, "sys/mounts/own", type="kv", local=True)
-        for secondary, name, base in ((paris, "paris", DR), (rome, "rome", PERFORMANCE)):
-            write(london, f"{base}/primary/enable")
-            token = write(london, f"{base}/primary/secondary-token", id=name)["token"]
-            write(secondary, f"{base}/secondary/enable", token=token)
-        paris.token = london.token
-        eventually(lambda: write(rome, "own/data/old", data={"written": "by 0.2.0"}), "rome serves")
+def wait_following(secondary: Running, base: str) -> None:
+    def follows() -> bool:
+        current = status(secondary, base)
+        return current["mode"] == "secondary" and current["whole"] and current["activity"] == "following"
 
-        for secondary, base in ((paris, DR), (rome, PERFORMANCE)):
-            upgrade(secondary)
-            catch_up(secondary, london, base)
-        paris.cluster.nodes[0].kill()
-        write(london, "sys/rotate")
-        write(london, "secret/data/rotated", data={"a": "1"})
-        read(rome, "secret/data/rotated")
-        write(rome, "own/data/new", data={"written": "under a key that paris never gets"})
-
-        london.cluster.nodes[0].kill()
-        paris.restart(paris.cluster.nodes)
-        with paris.client() as client:
-            promote(client, paris.shares)
-        eventually(lambda: read(paris, "sys/key-status")["term"] == 2, "paris creates its own term 2")
-        write(paris, "secret/data/promoted", data={"a": "2"})
-        read(rome, "secret/data/promoted")
-        rome.kill_and_start()
-        rome.unseal(rome.cluster.nodes[0])
-        assert read(rome, "own/data/old")["data"] == {"written": "by 0.2.0"}
-        assert read(rome, "own/data/new")["data"] == {"written": "under a key that paris never gets"}
-
-        upgrade(london)
-        eventually(lambda: status(london, DR)["mode"] == "secondary" and status(london, DR)["whole"], "london follows")
-        assert read(paris, "sys/feature-level")["level"] == 1
-        eventually(lambda: write(paris, "sys/feature-level", level=2)["level"] == 2, "the level is raised")
+    eventually(follows, "the secondary follows")
 
 
-@pytest.mark.exhaustive
-def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented_order() -> None:
+def fail_over(primary: Running, secondary: Running) -> None:
+    catch_up(secondary, primary, DR)
+    eventually(lambda: status(secondary, DR)["whole"], "the secondary passes the readiness check")
+    primary.cluster.nodes[0].kill()
+    with secondary.client() as client:
+        promote(client, secondary.shares)
+
+
+def check_service(primary: Running, rome: Running, app_token: str, stages: list[str]) -> None:
+    """Write the last stage at the primary and through rome, and read what was written at every stage.
+
+    Rome is a performance secondary with the local mount `own`, whose paths filter excludes `payments`.
+    """
+    stage = stages[-1]
+    data = {"stage": stage}
+    eventually(lambda: write(primary, f"payments/data/{stage}", data=data), "the primary accepts writes")
+    write(primary, f"secret/data/primary/{stage}", data=data)
+    with rome.client(token=app_token) as client:
+        eventually(lambda: client.kv.put(f"rome/{stage}", data), f"{stage}: a write through rome")
+    write(rome, f"own/data/{stage}", data=data)
+    for name in stages:
+        shared = [f"secret/data/primary/{name}", f"secret/data/rome/{name}"]
+        for cluster, private in ((primary, "payments"), (rome, "own")):
+            for path in (*shared, f"{private}/data/{name}"):
+                assert read(cluster, path)["data"] == {"stage": name}
+    with rome.client() as client, pytest.raises(errors.NotFound):
+        client.logical.read(f"payments/data/{stage}")
+    with pytest.raises(errors.FailedPrecondition):
+        write(rome, "payments/data/from-rome", data=data)
+
+
+def test_clusters_of_the_last_release_upgrade_in_the_documented_order() -> None:
     with (
         running_cluster(1, use_release) as london,
         running_cluster(1, use_release) as paris,
@@ -118,45 +118,85 @@ def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented
             )
         stages: list[str] = []
 
-        def check_service(stage: str, primary: Running) -> None:
-            """Write at the primary and through rome, and read there what was written at every stage so far."""
+        def check_stage(stage: str, primary: Running) -> None:
             stages.append(stage)
-            data = {"stage": stage}
-            eventually(lambda: write(primary, f"payments/data/{stage}", data=data), "the primary accepts writes")
-            write(primary, f"secret/data/primary/{stage}", data=data)
-            with rome.client(token=app_token) as client:
-                eventually(lambda: client.kv.put(f"rome/{stage}", data), f"{stage}: a write through rome")
-            write(rome, f"own/data/{stage}", data=data)
-            for name in stages:
-                shared = [f"secret/data/primary/{name}", f"secret/data/rome/{name}"]
-                for cluster, private in ((primary, "payments"), (rome, "own")):
-                    for path in (*shared, f"{private}/data/{name}"):
-                        assert read(cluster, path)["data"] == {"stage": name}
-            with rome.client() as client, pytest.raises(errors.NotFound):
-                client.logical.read(f"payments/data/{stage}")
-            with pytest.raises(errors.FailedPrecondition):
-                write(rome, "payments/data/from-rome", data=data)
+            check_service(primary, rome, app_token, stages)
 
-        write(london, "sys/rotate")
-        check_service("released", london)
-        with london.client() as client:
-            with pytest.raises(errors.FailedPrecondition, match="too old to rotate the root key"):
-                client.keys.rekey_init(rotate_root_key=True)
-            client.keys.rekey_cancel()
+        check_stage("released", london)
         upgrade(paris)
         upgrade(rome)
-        check_service("mixed", london)
-        upgrade(london)
-        check_service("upgraded", london)
-        eventually(lambda: write(london, "sys/feature-level", level=2)["level"] == 2, "the level is raised")
         write(london, "sys/rotate")
-        check_service("raised", london)
-        assert read(rome, "sys/feature-level")["level"] == 2
-        assert read(london, f"{PERFORMANCE}/primary/paths-filter/rome")["paths"] == ["payments/"]
+        check_stage("mixed", london)
+        upgrade(london)
+        check_stage("upgraded", london)
+        eventually(lambda: write(london, "sys/feature-level")["level"] == NEWEST_LEVEL, "the level is raised")
+        check_stage("raised", london)
+        assert read(rome, "sys/feature-level")["level"] == NEWEST_LEVEL
+        fail_over(london, paris)
+        check_stage("promoted", paris)
 
-        catch_up(paris, london, DR)
-        eventually(lambda: status(paris, DR)["whole"], "paris passes the readiness check")
-        london.cluster.nodes[0].kill()
+
+def test_clusters_of_0_2_0_resume_replication_with_their_paths_filter(tmp_path: Path) -> None:
+    app_token = extract_case("0.2.0", "paths-filter", tmp_path)["app_token"]
+    with (
+        upgraded_cluster(tmp_path / "paris") as paris,
+        upgraded_cluster(tmp_path / "rome") as rome,
+        upgraded_cluster(tmp_path / "london") as london,
+    ):
+        write(london, "sys/rotate")
+        check_service(london, rome, app_token, ["released", "upgraded"])
+        assert [read(site, "sys/feature-level")["level"] for site in (london, rome)] == [FLOOR_LEVEL] * 2
+        assert read(london, f"{PERFORMANCE}/primary/paths-filter/rome")["paths"] == ["payments/"]
+        fail_over(london, paris)
+        check_service(paris, rome, app_token, ["released", "upgraded", "promoted"])
+
+
+def test_data_that_0_2_0_filtered_survives_the_promotion_of_the_filtered_secondary(tmp_path: Path) -> None:
+    extract_case("0.2.0", "paths-filter", tmp_path)
+    with upgraded_cluster(tmp_path / "rome") as rome, upgraded_cluster(tmp_path / "london") as london:
+        catch_up(rome, london, PERFORMANCE)
+        write(rome, f"{PERFORMANCE}/secondary/promote")
+        wait_following(london, PERFORMANCE)
+        assert read(london, f"{DR}/unsent/payments/released")["data"] == {"stage": "released"}
+        applied = eventually(lambda: write(london, f"{DR}/unsent", path="payments", force=True), "rome responds")
+        assert applied["skipped"] == []
+        assert read(rome, "payments/data/released")["data"] == {"stage": "released"}
+
+
+def test_secondary_keeps_local_data_under_a_key_that_the_promoted_cluster_never_got(tmp_path: Path) -> None:
+    """London rotated its key at feature level 1 while paris was down, so only rome has its term 2."""
+    extract_case("0.2.0", "diverged-keys", tmp_path)
+    with upgraded_cluster(tmp_path / "rome") as rome, upgraded_cluster(tmp_path / "paris") as paris:
         with paris.client() as client:
             promote(client, paris.shares)
-        check_service("promoted", paris)
+        eventually(lambda: read(paris, "sys/key-status")["term"] >= 2, "paris creates a key of its own")
+        write(paris, "secret/data/promoted", data={"a": "2"})
+        read(rome, "secret/data/promoted")
+        rome.kill_and_start()
+        rome.unseal(rome.cluster.nodes[0])
+        assert read(rome, "own/data/old")["data"] == {"written": "by 0.2.0"}
+        assert read(rome, "own/data/new")["data"] == {"written": "under a key that paris never gets"}
+
+        with upgraded_cluster(tmp_path / "london") as london:
+            wait_following(london, DR)
+
+
+def test_unsent_changes_that_0_7_0_retained_are_applied(tmp_path: Path) -> None:
+    revoked_token = extract_case("0.7.0", "unsent-changes", tmp_path)["revoked_token"]
+    with (
+        upgraded_cluster(tmp_path / "london") as london,
+        upgraded_cluster(tmp_path / "paris") as paris,
+        paris.client(token=revoked_token) as thief,
+    ):
+        wait_following(london, DR)
+        assert thief.logical.read("auth/token/lookup-self").data, "paris has not heard of the revocation"
+        skipped = eventually(lambda: write(london, f"{DR}/unsent"), "paris responds")["skipped"]
+        assert ("sys/policies/acl/reader", "conflict") in [(one["path"], one["status"]) for one in skipped]
+        assert read(paris, "secret/data/app")["data"] == {"by": "london"}
+        with pytest.raises(errors.Unauthenticated):
+            thief.logical.read("auth/token/lookup-self")
+        for path in ("sys/policies", "identity"):
+            write(london, f"{DR}/unsent", path=path, force=True)
+        assert read(paris, "sys/policies/acl/reader")["policy"] == "# new"
+        assert read(paris, "identity/entity/name/ann")["policies"] == ["reader"]
+        assert not read(london, f"{DR}/unsent")["changes"]

@@ -1,4 +1,4 @@
-"""Real nodes, of which one has a worker and one runs 0.6.0, through a stall of all their disks."""
+"""Real nodes, of which one has a worker, through a stall of all their disks."""
 
 import ssl
 import urllib.error
@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from support.processes.running import Running, await_serving, configure, eventually, running_cluster, write_probe_secret
 from support.pytest_plugins.prerequisites import require
-from support.released import install
 
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
 from holdfast.chaos.nemesis.preload import compile_shim, preload
@@ -44,7 +43,7 @@ def get_stale_http_status(running: Running, node: LocalNode, path: str) -> int:
 
 
 @pytest.mark.slow
-def test_upgraded_majority_stays_unsealed_and_then_unseals_the_earlier_release(tmp_path: Path) -> None:
+def test_nodes_stay_unsealed_but_stop_stale_reads(tmp_path: Path) -> None:
     require("cc")
     disks: list[DiskShim] = []
 
@@ -52,34 +51,24 @@ def test_upgraded_majority_stays_unsealed_and_then_unseals_the_earlier_release(t
         for node in cluster.nodes:
             disks.append(DiskShim(tmp_path / node.node_id, node.data_dir))
             preload(node.environment, compile_shim(SOURCE, tmp_path), disks[-1].variables())
-            configure(node, seal={"on_quorum_return": "peers"})
-            install(node, "0.6.0")
+        configure(cluster.nodes[0], workers=1)
 
     with running_cluster(3, prepare) as running:
-        *upgraded, released = running.cluster.nodes
+        nodes = running.cluster.nodes
         write_probe_secret(running)
-        configure(upgraded[0], workers=1)
-        for node in upgraded:
-            node.kill()
-            install(node, None)
-            node.start()
-            await_serving(running, running.cluster.nodes)
-        running.cluster.wait_for_workers()
+        await_serving(running, nodes)
         try:
             for disk in disks:
                 disk.set(sync_delay_ms=STALL_MS)
             with running.client(timeout_s=10, max_retries=0) as client, suppress(errors.HoldfastError):
                 client.kv.put("stalled", {"value": "unknown"})
-            eventually(lambda: running.seal_status(released).sealed, "0.6.0 seals itself", every_s=1)
-            for node in upgraded:
+            for node in nodes:
                 eventually(lambda node=node: rejects_stale_reads(running, node), f"{node.node_id} stops stale reads")
-            assert [get_stale_http_status(running, upgraded[0], path) for path in HTTP_PATHS] == [503, 503]
-            assert running.seal_status(released).sealed
+            assert [get_stale_http_status(running, nodes[0], path) for path in HTTP_PATHS] == [503, 503]
         finally:
             for disk in disks:
                 disk.set(sync_delay_ms=0)
-        await_serving(running, running.cluster.nodes)
+        await_serving(running, nodes)
         for path in HTTP_PATHS:
-            eventually(lambda path=path: get_stale_http_status(running, upgraded[0], path) == 200, f"{path} is served")
-        assert not any(running.seal_status(node).last_seal_reason for node in upgraded)
-        assert "malformed" not in released.log_file.read_text().lower()
+            eventually(lambda path=path: get_stale_http_status(running, nodes[0], path) == 200, f"{path} is served")
+        assert not any(running.seal_status(node).last_seal_reason for node in nodes)

@@ -17,7 +17,7 @@ from support.clients.websocket_client import WebSocketClient, open_websocket
 from support.node.subscriptions import SUBSCRIBE, grant
 from support.processes.running import Running, configure, eventually, eventually_passes, running_cluster
 from support.processes.vault_process import run_vault
-from support.released import install
+from support.released import LAST_RELEASE, install
 from websockets.frames import Opcode
 
 from holdfast.client.local import LocalCluster, free_ports
@@ -95,8 +95,8 @@ def test_every_node_sends_the_same_event_without_the_value(running: Running) -> 
 
 
 @pytest.mark.exhaustive
-def test_upgraded_follower_reports_the_writes_of_a_leader_without_events() -> None:
-    with running_cluster(3, lambda cluster: [install(node, "0.5.0") for node in cluster.nodes]) as running:
+def test_upgraded_follower_reports_the_writes_of_a_leader_on_the_last_release() -> None:
+    with running_cluster(3, lambda cluster: [install(node, LAST_RELEASE) for node in cluster.nodes]) as running:
         leader = running.cluster.wait_serving()
         follower = next(node for node in running.cluster.nodes if node is not leader)
         follower.kill()

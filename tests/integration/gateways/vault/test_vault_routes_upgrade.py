@@ -1,10 +1,10 @@
-"""A follower and its worker translate the responses of a 0.5.0 leader by their own resolution of the route."""
+"""A follower and its worker translate the responses of a leader that runs the last release."""
 
 from contextlib import closing
 
 import pytest
 from support.processes.running import configure, eventually, running_cluster
-from support.released import install
+from support.released import LAST_RELEASE, install
 from support.vault.vault_snapshots import Api
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.vault_mode(True)]
@@ -23,8 +23,8 @@ REQUESTS = (
 
 
 @pytest.mark.parametrize("workers", [0, 1])
-def test_responses_of_a_released_leader_are_translated_by_route(workers: int) -> None:
-    with running_cluster(3, lambda cluster: [install(node, "0.5.0") for node in cluster.nodes]) as running:
+def test_responses_of_a_released_leader_are_translated(workers: int) -> None:
+    with running_cluster(3, lambda cluster: [install(node, LAST_RELEASE) for node in cluster.nodes]) as running:
         leader = eventually(running.cluster.leader, "a node leads")
         follower = next(node for node in running.cluster.nodes if node is not leader)
         follower.kill()

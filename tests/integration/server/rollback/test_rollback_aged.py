@@ -1,4 +1,4 @@
-"""A rollback to records that lack newer fields, also from an import that an earlier release made."""
+"""A rollback to records that lack newer fields, also from an import that the last release made."""
 
 import contextlib
 import json
@@ -64,7 +64,7 @@ def change(cluster: Api) -> None:
     cluster.write("database/roles/app", db_name="shop", creation_statements=["second", "first"])
 
 
-@pytest.fixture(scope="module", params=["0.5.0", pytest.param(None, marks=pytest.mark.exhaustive)])
+@pytest.fixture(scope="module", params=[released.LAST_RELEASE, pytest.param(None, marks=pytest.mark.exhaustive)])
 def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
     """A Vault after two rollbacks through a proxy that hides newer parameters: without changes, and with some."""
     release = request.param

@@ -1,4 +1,4 @@
-"""Runs simulated nodes on a release's code, which is imported beside the current code under another name.
+"""Runs simulated nodes on the last release's code, which is imported beside the current code under another name.
 
 Both share `holdfast.proto`, so an error crosses the simulated network as it would a real one.
 """
@@ -22,29 +22,22 @@ from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.ldap import LdapEngine
 
-_WITHOUT_HOST = ("0.6.0", "0.7.0")
-"""The releases whose nodes need the driver in `released_node.py`."""
-
-_FORMER_NAMES = {"holdfast.server.audit.settings": "holdfast.server.audit_settings"}
-"""Those releases' names of the modules that the simulations patch."""
-
 _REFERENCE = re.compile(r"""(from |import_module\(f?"|files\(")holdfast\b(?!\.proto)""")
 
 
 @cache
-def _install_package(release: str) -> str:
-    """Make a release importable under a name of its own, with a simulated cluster, and return that name."""
-    package = f"holdfast_{release.replace('.', '_')}"
+def _install_package() -> str:
+    """Make the release importable under a name of its own, with a simulated cluster, and return that name."""
+    package = "holdfast_released"
     directory = Path(tempfile.mkdtemp(prefix="holdfast-renamed-"))
     atexit.register(shutil.rmtree, directory)
     shutil.copytree(
-        source_path(release) / "holdfast",
+        source_path(LAST_RELEASE) / "holdfast",
         directory / package,
         ignore=shutil.ignore_patterns("chaos", "benchmarks", "proto", "__pycache__"),
     )
     shutil.copy(Path(cluster.__file__), directory / package / "simulated_cluster.py")
-    driver_file = Path(__file__).with_name("released_node.py") if release in _WITHOUT_HOST else simulated_node.__file__
-    shutil.copy(driver_file, directory / package / "simulated_node.py")
+    shutil.copy(Path(simulated_node.__file__), directory / package / "simulated_node.py")
     for file in directory.rglob("*.py"):
         text = _REFERENCE.sub(rf"\1{package}", file.read_text())
         file.write_text(text.replace("\nimport holdfast\n", f"\nimport {package} as holdfast\n"))
@@ -58,14 +51,12 @@ def current(code: Any) -> Any:
     return code
 
 
-def released(code: Any, release: str = LAST_RELEASE) -> Any:
-    """Return a release's version of a module or class."""
+def released(code: Any) -> Any:
+    """Return the last release's version of a module or class."""
     if not isinstance(code, ModuleType):
-        return getattr(released(sys.modules[code.__module__], release), code.__name__)
+        return getattr(released(sys.modules[code.__module__]), code.__name__)
     name = "holdfast.simulated_cluster" if code is cluster else code.__name__
-    if release in _WITHOUT_HOST:
-        name = _FORMER_NAMES.get(name, name)
-    return importlib.import_module(_install_package(release) + name.removeprefix("holdfast"))
+    return importlib.import_module(_install_package() + name.removeprefix("holdfast"))
 
 
 def install(node: Cluster, version: Any) -> None:

@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives.asymmetric import padding
 from support.manual.administrator import log_in
 from support.manual.page_shell import PageShell
 from support.processes.command import Holdfast
-from support.processes.running import Running, eventually, running_cluster
+from support.processes.running import eventually
 from support.pytest_plugins.prerequisites import ROOT
-from support.released import install
+from support.released.clusters import extract_case, upgraded_cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
@@ -22,16 +22,6 @@ PAGE = (ROOT / "docs/operations/duplicate-keys.md").read_text()
 ATTENTION, LIST_ROTATED, ROTATE, REWRAP, RETIRE, DISMISS = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 KEYS = ["team/transit/keys/payments", "team/transit/keys/test"]
 CARD = base64.b64encode(b"card").decode()
-
-
-def restart(running: Running, release: str | None, *, days_ahead: int) -> None:
-    (node,) = running.cluster.nodes
-    node.kill()
-    install(node, release)
-    *python, _, module = node.daemon
-    clock = f"import time; now = time.time; time.time = lambda: now() + {days_ahead} * 86400"
-    node.daemon = [*python, "-c", f"{clock}; import runpy; runpy.run_module({module!r}, run_name='__main__')"]
-    running.restart([node])
 
 
 def await_public_keys(holdfast: Holdfast, version: str) -> set[str]:
@@ -47,38 +37,18 @@ def decrypt_offline(pem: str, ciphertext: str) -> bytes:
     return key.decrypt(base64.b64decode(ciphertext.rpartition(":")[2]), oaep)
 
 
-def find_affected(holdfast: Holdfast) -> dict[str, list[str]]:
-    return {result["area"]: result["affected"] for result in holdfast.json("operator upgrade-check")["results"]}
-
-
 def find_duplicates(holdfast: Holdfast) -> list[str]:
     return [item["path"] for item in holdfast.json("operator attention")["items"] if item["reason"] == "duplicate"]
 
 
 def test_procedure_finds_and_replaces_the_keys_that_0_6_0_duplicated(tmp_path: Path) -> None:
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.6.0")) as running:
+    facts = extract_case("0.6.0", "duplicate-keys", tmp_path / "released")
+    ciphertext, leaked = facts["ciphertext"], facts["leaked_key"]
+    assert decrypt_offline(leaked, ciphertext) == b"card", "the key of `test` decrypts what `payments` encrypted"
+    with upgraded_cluster(tmp_path / "released/cluster") as running:
         holdfast = Holdfast(running)
-        holdfast("namespace create team")
-        holdfast("secrets enable -namespace=team transit")
-        for path in KEYS:
-            holdfast(f"write {path} type=rsa-2048 auto_rotate_period=1d exportable={path.endswith('test')}")
-        holdfast("write team/transit/keys/manual type=rsa-2048 exportable=true allow_plaintext_backup=true")
-        restart(running, "0.6.0", days_ahead=1)
         assert len(await_public_keys(holdfast, "2")) == 1
-        ciphertext = holdfast(f"write -field=ciphertext team/transit/encrypt/payments plaintext={CARD}")
-        leaked = holdfast.json("read team/transit/export/encryption-key/test")["data"]["keys"]["2"]
-        assert decrypt_offline(leaked, ciphertext) == b"card"
-        for _ in range(2):
-            holdfast("write team/transit/versions/removed type=rsa-2048")
-        holdfast("delete team/transit/versions/removed")
-        affected = find_affected(holdfast)
-        assert affected["duplicate RSA keys"] == [f"{a}: version 2, shared with {b}" for a, b in (KEYS, KEYS[::-1])]
-        assert affected["rotated RSA keys"] == [f"{path}: version 2" for path in KEYS] + [
-            "team/transit/deleted/removed"
-        ]
-
-        restart(running, None, days_ahead=2)
-        assert len(await_public_keys(holdfast, "3")) == 2
+        assert len(await_public_keys(holdfast, "3")) == 2, "the overdue rotations create different keys"
         variables = {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "HOME": str(tmp_path),
@@ -105,6 +75,5 @@ def test_procedure_finds_and_replaces_the_keys_that_0_6_0_duplicated(tmp_path: P
             "write team/transit/restore/copy", "backup=" + holdfast("read -field=backup team/transit/backup/manual")
         )
         assert find_duplicates(holdfast) == ["team/transit/keys/copy", "team/transit/keys/manual"]
-        holdfast("operator feature-level raise")
         shell.run(f"for KEY in manual copy; do\n{DISMISS}done")
         assert find_duplicates(holdfast) == []
