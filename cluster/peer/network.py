@@ -92,7 +92,7 @@ class PeerNetwork:
         self._jitter = jitter or secrets.SystemRandom().random
         self._tls_files = FileCopies(tls.paths)
         self._contexts = load_contexts(tls, node_id, files=self._tls_files)
-        self._log = structlog.get_logger("holdfast.peer").bind(node_id=node_id)
+        self._log = structlog.get_logger(__name__).bind(node_id=node_id)
         self._quiet = RateLimitedLog(self._log, clock=time.monotonic, interval_s=self._limits.log_interval_s)
         self._counters = Counters()
         self._lifecycle = _Lifecycle.NEW

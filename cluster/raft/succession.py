@@ -19,9 +19,7 @@ AuditTester = Callable[[Sequence[str], OnAuditTested], None]
 """Starts a test of the given members' audit devices. Must not block."""
 
 # Operators filter these events by their released logger names.
-_log = structlog.get_logger("holdfast.cluster.raft.raft")
-_audit_log = structlog.get_logger("holdfast.server.audit")
-_disk_log = structlog.get_logger("holdfast.server.disk")
+_log = structlog.get_logger(__name__)
 
 
 class Succession:
@@ -61,7 +59,7 @@ class Succession:
         """
         timing = self._timing
         if self._take_attempt_reason(now_s) is Impairment.AUDIT_FAILED:
-            _audit_log.error("leader_cannot_audit", not_handed_on="the leadership transfer timed out")
+            _log.error("leader_cannot_audit", not_handed_on="the leadership transfer timed out")
         if current & CANNOT_SERVE:
             pause_s = timing.transfer_timeout_s + timing.transfer_backoff_s
         else:
@@ -87,9 +85,9 @@ class Succession:
         """Record that another node leads, which completes any recent transfer."""
         reason = self._take_attempt_reason(now_s)
         if reason is Impairment.AUDIT_FAILED:
-            _audit_log.error("leader_cannot_audit", handed_leadership_to=node_id)
+            _log.error("leader_cannot_audit", handed_leadership_to=node_id)
         elif reason is Impairment.DISK_LOW:
-            _disk_log.warning("leader_without_room", handed_leadership_to=node_id)
+            _log.warning("leader_without_room", handed_leadership_to=node_id)
 
     def pause_slow_transfers(self, now_s: float) -> None:
         """Make no transfer because of a slow disk for a while: the slowness may move with the leader's load."""

@@ -49,7 +49,7 @@ _COMMON_ENV = {"VAULT_PLUGIN_AUTOMTLS_ENABLED": "true", "VAULT_VERSION": "1.21.0
 _BACKEND_ENV = {"VAULT_BACKEND_PLUGIN": "6669da05-b1c8-4f49-97d9-c8e5bed98e20", "PLUGIN_PROTOCOL_VERSIONS": "5"}
 _DATABASE_ENV = {"VAULT_DATABASE_PLUGIN": "926a0820-aea2-be28-51d6-83cdf00e8edb", "PLUGIN_PROTOCOL_VERSIONS": "5,6"}
 
-log = structlog.stdlib.get_logger("holdfast.core.plugin.binary.connection")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class Connection:

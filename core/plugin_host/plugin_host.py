@@ -37,7 +37,7 @@ _RESULTS_S = 0.25
 """The further time in which their requests store the results, such as the name of a database user."""
 
 
-log = structlog.stdlib.get_logger("holdfast.core.plugin.binary.host")
+log = structlog.stdlib.get_logger(__name__)
 
 
 @dataclass(eq=False)

@@ -29,7 +29,7 @@ _CODES = {b"%d" % code.value[0]: code for code in StatusCode}
 Handler = Callable[[str, bytes], Awaitable[bytes]]
 """Takes a method's path and its encoded argument, and returns the encoded result. Raises RpcError."""
 
-log = structlog.stdlib.get_logger("holdfast.core.plugin.binary.rpc")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class RpcError(Exception):

@@ -15,7 +15,7 @@ from holdfast.cluster.snapshot.copies import reason_for_sealing
 from holdfast.server.assembly.consensus import ConsensusParts
 from holdfast.server.assembly.host import Host
 
-log = structlog.stdlib.get_logger("holdfast.server.node")
+log = structlog.stdlib.get_logger(__name__)
 
 
 @runtime_checkable

@@ -33,7 +33,7 @@ _CHECK_S = 0.5
 CAN_AUDIT_CALL = "can-audit"
 """Releases up to 0.3.0 lack this call."""
 
-log = structlog.stdlib.get_logger("holdfast.server.audit")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class AuditFitness:

@@ -39,7 +39,7 @@ CHECK_INTERVAL_S = 2.0
 _CA_VALIDITY = (datetime(2020, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC))  # RFC 5280: no expiry
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
-log = structlog.stdlib.get_logger("holdfast.server.peer_certificates")
+log = structlog.stdlib.get_logger(__name__)
 
 
 def derive_authority(secret: bytes) -> pki.Authority:

@@ -37,7 +37,7 @@ LOOK_S = 12 * 3600.0
 POLL_S = 60.0
 """The interval between checks for replaced certificate files, in seconds. Kubernetes sends no signal for them."""
 
-log = structlog.stdlib.get_logger("holdfast.server.certificate_reload")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class Certificates(Collector):

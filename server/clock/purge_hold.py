@@ -40,7 +40,7 @@ SAVE_EVERY_S = 600.0
 _TURN_S_MAX = 120.0
 """A longer time between two readings was a pause, which is not running time."""
 
-_log = structlog.stdlib.get_logger("holdfast.server.purge_hold")
+_log = structlog.stdlib.get_logger(__name__)
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):

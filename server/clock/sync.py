@@ -37,7 +37,7 @@ NO_AGREEMENT = (
 
 SKEW_S_WARN = 1.0
 
-_log = structlog.stdlib.get_logger("holdfast.server.clock_sync")
+_log = structlog.stdlib.get_logger(__name__)
 
 
 class _Query(msgspec.Struct, frozen=True):

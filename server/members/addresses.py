@@ -23,7 +23,7 @@ INTERVAL_S = 1.0
 TIMEOUT_S = 5.0
 """The timeout of one update."""
 
-log = structlog.stdlib.get_logger("holdfast.server.api_address")
+log = structlog.stdlib.get_logger(__name__)
 
 
 def find_remote_leader(config: NodeConfig, consensus: Consensus) -> str:

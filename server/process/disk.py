@@ -74,7 +74,7 @@ _LINGER_S = 2 * LOOK_S
 RESERVE_BYTES, RESERVE_SHARE = 256 * 1024 * 1024, 0.25
 """The default reserve: this many bytes, but at most this fraction of the disk."""
 
-log = structlog.stdlib.get_logger("holdfast.server.disk")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class DiskWatch:

@@ -37,7 +37,7 @@ _NEVER = 2**31 - 1
 _IS_INCREMENTAL = sys.version_info < (3, 14, 5)
 """Before Python 3.14.5, only `gc.collect(0)` leaves the old objects alone. Any other collection can scan them all."""
 
-log = structlog.stdlib.get_logger("holdfast.server.garbage_collector")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class GarbageCollector:

@@ -69,7 +69,7 @@ _CACHED_BLOCKS = 32
 _is_pass_waiting: WeakKeyDictionary[asyncio.AbstractEventLoop, bool] = WeakKeyDictionary()
 """For each event loop that is running a pass in steps, whether another pass must follow."""
 
-log = structlog.stdlib.get_logger("holdfast.server.memory")
+log = structlog.stdlib.get_logger(__name__)
 
 
 def share_one_heap() -> None:

@@ -43,7 +43,7 @@ VERSION_INTERVAL_S_MIN = 60.0
 _REPORT_TIMEOUT_S = 3.0
 _TIMEOUT_S = 30.0
 
-_log = structlog.stdlib.get_logger("holdfast.server.provider_enrolment")
+_log = structlog.stdlib.get_logger(__name__)
 
 
 class MemberReport(msgspec.Struct, frozen=True, kw_only=True):

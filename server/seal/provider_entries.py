@@ -17,7 +17,7 @@ from holdfast.server.config_file import load
 
 _TIMEOUT_S = 1.0
 
-_log = structlog.stdlib.get_logger("holdfast.server.provider_entries")
+_log = structlog.stdlib.get_logger(__name__)
 
 
 class ProviderEntries:

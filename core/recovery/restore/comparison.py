@@ -59,7 +59,7 @@ Begin = Callable[[], Transaction]
 Guard = Callable[[], AbstractContextManager[None]]
 """Surrounds the reading of one mount table. If it suppresses an error, that table is skipped."""
 
-log = structlog.stdlib.get_logger("holdfast.core.restore.comparison")
+log = structlog.stdlib.get_logger(__name__)
 
 
 class Comparison:

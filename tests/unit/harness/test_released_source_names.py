@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from support.released.source_names import find_loggers, find_moved_classes
+from support.released.source_names import find_moved_classes
 
 
 def write_source(source: Path, modules: dict[str, str]) -> Path:
@@ -35,12 +35,3 @@ def test_moved_classes_with_one_name_are_matched_by_their_files(tmp_path: Path) 
 
 def test_ambiguous_move_is_omitted(tmp_path: Path) -> None:
     assert find_moves(tmp_path, ["pki"], ["first", "second"]) == {}
-
-
-def test_logger_is_named_by_its_module_or_its_argument(tmp_path: Path) -> None:
-    modules = {
-        "agent/__init__": "logging.getLogger(__name__)",
-        "process/disk": 'structlog.get_logger("holdfast.disk")',
-        "setup": 'logging.getLogger("grpc")',
-    }
-    assert find_loggers(write_source(tmp_path, modules)) == {"holdfast.agent", "holdfast.disk"}

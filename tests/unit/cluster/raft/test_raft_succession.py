@@ -114,15 +114,15 @@ def test_removed_leader_appoints_the_fittest_voter() -> None:
 @pytest.mark.parametrize(
     ("impairment", "is_delivered", "expected"),
     [
-        (SPACE, True, [("holdfast.server.disk", "leader_without_room", True)]),
+        (SPACE, True, [("leader_without_room", True)]),
         (SPACE, False, []),
-        (Impairment.AUDIT_FAILED, True, [("holdfast.server.audit", "leader_cannot_audit", True)]),
-        (Impairment.AUDIT_FAILED, False, [("holdfast.server.audit", "leader_cannot_audit", False)]),
-        (CLOCK, True, [("holdfast.cluster.raft.raft", "ineligible_leader_hands_over", False)]),
+        (Impairment.AUDIT_FAILED, True, [("leader_cannot_audit", True)]),
+        (Impairment.AUDIT_FAILED, False, [("leader_cannot_audit", False)]),
+        (CLOCK, True, [("ineligible_leader_hands_over", False)]),
     ],
 )
-def test_outcome_of_a_transfer_is_logged_by_the_released_logger(
-    impairment: Impairment, is_delivered: bool, expected: list[tuple[str, str, bool]]
+def test_outcome_of_a_transfer_is_logged(
+    impairment: Impairment, is_delivered: bool, expected: list[tuple[str, bool]]
 ) -> None:
     world, leader, _ = start()
     leader.machine.succession._test_audit = lambda names, on_tested: on_tested(dict.fromkeys(names, True))
@@ -132,14 +132,12 @@ def test_outcome_of_a_transfer_is_logged_by_the_released_logger(
         leadership._send = lambda node_id, message: isinstance(message, TimeoutNow) or send(node_id, message)
     log = LogCapture()
     structlog.reset_defaults()
-    structlog.configure(
-        processors=[structlog.stdlib.add_logger_name, log], logger_factory=structlog.stdlib.LoggerFactory()
-    )
+    structlog.configure(processors=[log])
     impair(leader, impairment)
     world.run(4)
     assert (world.leader() is not leader) == is_delivered
     assert expected == [
-        (entry["logger"], entry["event"], entry.get("handed_leadership_to") == world.leader().node_id)
+        (entry["event"], entry.get("handed_leadership_to") == world.leader().node_id)
         for entry in log.entries
         if entry["event"] in ("leader_without_room", "leader_cannot_audit", "ineligible_leader_hands_over")
     ]
