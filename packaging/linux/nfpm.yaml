@@ -37,8 +37,7 @@ scripts:
 overrides:
   deb:
     depends: [libc6 (>= 2.28), libgcc-s1 | libgcc1, libstdc++6 (>= 8), zlib1g, ca-certificates, passwd, procps]
-    # A node of 0.8.0 runs Debian's Python. apt installs no suggested package, but `--autoremove` keeps one.
-    suggests: [bash-completion, man-db, python3.11]
+    suggests: [bash-completion, man-db]
     scripts:
       postinstall: postinst
   rpm:

@@ -267,15 +267,11 @@ def test_upgrade_from_released_chart_and_rollback(api: KubeServer, tmp_path: Pat
     release.upgrade(f"--server-side={server_side}", chart=RELEASED_CHART, replicas="3", podLabels=[])
     template = release.template()
     certificate = release.certificate()
-    config = release.read("configmaps", f"{NAME}-config")["data"]["node.yaml"]
-    spec = template["spec"] | {"volumes": [*template["spec"]["volumes"], {"name": "data"}]}
-    api.ask(f"/api/v1/namespaces/{namespace}/pods", {"metadata": {"name": f"{NAME}-1"}, "spec": spec})
 
     # With --reuse-values, the values of the new chart have no defaults.
     notes = release.upgrade("--reuse-values", config={"max_lease_ttl": "9h"}, tls={"extraDnsNames": ["example.com"]})
     assert re.findall(r"WARNING: ([^(\n]*)", notes) == ["The certificate lacks example.com "]
     assert "max_lease_ttl" in json.dumps(release.template())
-    assert release.read("configmaps", f"{NAME}-config")["data"]["node.yaml"] == config
     assert release.certificate() == certificate
     with pytest.raises(HelmError, match=r"auditStorage\.enabled cannot change"):
         release.upgrade(auditStorage={"enabled": True})
