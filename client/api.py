@@ -191,8 +191,6 @@ class Kv:
         since: the `revision` of an earlier watch; changes after it are reported first.
         heartbeat_s: the interval, from 1 to 60 seconds, of heartbeats that confirm no change was missed.
 
-        Iteration raises Unimplemented if the nodes are too old to support watches.
-
             for event in client.kv.watch(["myapp/db"], folders=["shared"]):
                 print(event.kind, event.path, event.version)
         """
@@ -225,7 +223,7 @@ class Logical:
     ) -> LogicalResponse:
         """Create or update the data at a path. Retries are idempotent.
 
-        ignore_unknown: warn about an unknown parameter instead of failing, as Vault does (0.3.0 nodes and later).
+        ignore_unknown: warn about an unknown parameter instead of failing, as Vault does.
 
         client.logical.write("secret/data/myapp/db", {"data": {"username": "admin"}})
         """

@@ -26,13 +26,8 @@ class Notifications:
 
         proxied_hosts: further allowed hosts, without patterns, that are reached through the nodes' outbound proxy.
         """
-        data = {"allowed_hosts": hosts, "allowed_networks": networks}
-        if proxied_hosts:
-            data |= {"allowed_hosts": [*hosts, *proxied_hosts], "proxied_hosts": proxied_hosts}
-        stored = dict(self._logical.write(_CONFIG, data).data or {})
-        if stored.get("proxied_hosts") and not proxied_hosts:  # a node of 0.8.0 does not know the parameter
-            return dict(self._logical.write(_CONFIG, {"proxied_hosts": []}).data or {})
-        return stored
+        data = {"allowed_hosts": [*hosts, *proxied_hosts], "allowed_networks": networks, "proxied_hosts": proxied_hosts}
+        return dict(self._logical.write(_CONFIG, data).data or {})
 
     def read_destinations(self) -> dict[str, Any]:
         """Return `allowed_hosts`, `allowed_networks` and `proxied_hosts`."""
@@ -75,7 +70,7 @@ class Notifications:
         try:
             return dict((self._logical.list(_SUBSCRIPTIONS).data or {}).get("key_info", {}))
         except NotFound as error:
-            if error.details.get("missing") == "route":  # a missing namespace, or an older release
+            if error.details.get("missing") == "route":  # a missing namespace
                 raise
             return {}
 

@@ -219,7 +219,7 @@ class Peer:
     match_index: the highest log index that is durable on the member.
     last_contact_ms: the time since the leader last heard from the member.
     eligible: the member is unsealed and its clock is not wrong, so it can be the leader.
-    sealed: None if the leader does not know, or runs a release up to 0.7.0.
+    sealed: None if the leader does not know.
     impairments: why the member should not lead, the worst first, such as `audit_failed` or `clock_skewed`.
     """
 

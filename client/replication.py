@@ -35,8 +35,6 @@ def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR
     unless the status shows the expected mode or a promotion in progress.
     """
     try:
-        if "async" in data:  # releases before 0.5.0 lack the parameter
-            return dict(client.logical.write(f"{base}/{path}", data, ignore_unknown=True).data or {})
         return dict(client.logical.write(f"{base}/{path}", data).data or {})
     except OutcomeUnknown:
         status = dict(client.logical.read(f"{base}/status").data or {})

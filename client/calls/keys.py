@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from datetime import timedelta
-from functools import partial
 from typing import Any
 
 from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
@@ -16,7 +15,6 @@ from holdfast.client.key_results import (
 )
 from holdfast.client.retry import Effect
 from holdfast.client.transport.grpc_errors import LocalError
-from holdfast.proto.errors import FailedPrecondition
 from holdfast.proto.v1 import keys_pb2 as pb
 
 _SERVICE = Service("KeysService", pb)
@@ -47,7 +45,7 @@ def rekey_init(
         rotate_root_key=rotate_root_key,
         backup=backup,
     )
-    return _SERVICE.call("RekeyInit", partial(_started, request), Effect.ONCE, request)
+    return _SERVICE.call("RekeyInit", _started, Effect.ONCE, request)
 
 
 def rekey_status() -> Call[RekeyStatus]:
@@ -143,17 +141,7 @@ def _rekey(response: Any) -> RekeyStatus:
     return _state(response.state)
 
 
-def _started(request: pb.RekeyInitRequest, response: pb.RekeyInitResponse) -> RekeyStatus:
-    if request.backup and not response.backup:
-        raise FailedPrecondition(
-            "the server is too old to store a backup for this client, and has started a rekey without one: cancel it"
-            " with `holdfast operator rekey -cancel`, and upgrade every node"
-        )
-    if request.rotate_root_key and not response.state.rotate_root_key:
-        raise FailedPrecondition(
-            "the server is too old to rotate the root key, and has started an ordinary rekey: cancel it with"
-            " `holdfast operator rekey -cancel`, and upgrade every node"
-        )
+def _started(response: pb.RekeyInitResponse) -> RekeyStatus:
     return _state(response.state, tuple(response.warnings))
 
 

@@ -95,7 +95,6 @@ class Document:
     verbatim: `data` is a Vault response, so it includes empty and read-only fields.
     unsupported: why a restriction cannot be copied. It fails until it is excluded or, unless it is `verbatim`, until
         the operator creates an object at `path`.
-    opt_ins: the flags that are set if the target supports them, each with the note for a target that does not.
     """
 
     kind: str
@@ -116,7 +115,6 @@ class Document:
     grant: bool = False
     verbatim: bool = False
     unsupported: str = ""
-    opt_ins: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

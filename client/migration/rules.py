@@ -18,11 +18,6 @@ AddFinding = Callable[[Severity, str, str, str], None]
 """Receives the severity, kind, name and reason of a finding."""
 
 NEW_ISSUER = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
-SHARED_ENTITIES = (
-    "it lacks local_aliases=true, so users who have the same name in different clusters share an entity: if you plan"
-    " to use performance replication, migrate into a new cluster at feature level 6"
-)
-"""The option cannot be set later, and replacing the mount would delete the migrated users."""
 UNTUNABLE = ("system", "identity", "cubbyhole")
 WITH_LOCKOUT = ("userpass", "ldap", "approle")
 DEFAULT_LOCKOUT = {"lockout_threshold": 5, "lockout_duration": 900, "lockout_counter_reset_duration": 900}

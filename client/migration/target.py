@@ -5,10 +5,9 @@ There is no journal file: the target's own state shows how far an interrupted ru
 
 import enum
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any
 
 from holdfast.client.cluster_status import read_cluster_status
@@ -21,7 +20,7 @@ from holdfast.client.migration.verification.stores import ClusterStore
 from holdfast.client.results import KvMetadata, KvSecret, KvVersion
 from holdfast.client.sync import Client
 from holdfast.common import json_codec
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
 
 REQUEST_BYTES_MAX = 768 * 1024
 """The maximum JSON size of one import request. A single version may exceed it."""
@@ -115,7 +114,7 @@ class Target:
         """Return the cluster's setting of Vault mode; empty if it is unknown."""
         try:
             return self._store.read("sys/config/vault-mode") or {}
-        except HoldfastError:  # an earlier release, a namespace, or a token without access
+        except HoldfastError:  # a namespace, or a token without access
             return {}
 
     def extra_keys(self, listing: Listing) -> list[str]:
@@ -235,7 +234,8 @@ class Target:
             data = {name: value for name, value in data.items() if value != "" or (stored or {}).get(name)}
         if document.initial is not None and stored:  # the other settings keep following the cluster's defaults
             data = {name: data[name] for name in _differences(document, stored, data)}
-        warnings = self._send(document, data)
+        path = document.written_to or document.path
+        warnings = self._client.logical.write(path, data, ignore_unknown=document.verbatim).warnings
         if document.mount:
             self._find_mount(document.mount)
         read_back = document.verbatim or document.grant or document.guards or document.source_id
@@ -248,15 +248,6 @@ class Target:
                     problem += f", and the rest could not be deleted: {error.message}"
             raise FailedPrecondition(problem)
         return "; ".join(warnings)
-
-    def _send(self, document: Document, data: Mapping[str, Any]) -> Sequence[str]:
-        """Write a document's data, with its opt-ins unless an older target rejects them. Return the warnings."""
-        path = document.written_to or document.path
-        write = partial(self._client.logical.write, path, ignore_unknown=document.verbatim)
-        if document.opt_ins:
-            with suppress(FailedPrecondition, InvalidArgument):
-                return write({**data, **dict.fromkeys(document.opt_ins, True)}).warnings
-        return [*write(data).warnings, *document.opt_ins.values()]
 
     def _copy_unversioned(self, path: str, secret: Secret) -> tuple[Outcome, str]:
         if len(secret.versions) > 1 or secret.settings != Settings() or secret.has_attributes:

@@ -111,17 +111,17 @@ def read_mount(api: VaultStore, namespace: str, path: str, entry: Mapping[str, A
                 rules.describe_missing_plugin("auth" if is_auth else "secret", type_),
             )
         return False
+    aliases = {"local_aliases": True} if is_auth and entry.get("local") else {}  # Vault always behaves so
     mount = Document(
         "auth method" if is_auth else "mount",
         name,
         f"{namespace}sys/{'' if is_auth else 'mounts/'}{path.rstrip('/')}",
-        to_parameters(name, entry, inventory),
+        to_parameters(name, entry, inventory) | aliases,
         () if type_ == "token" else ("type", "local"),
         select=lambda stored, _wanted: {**stored, "type": stored.get("type_alias") or stored["type"]},
         source_id=entry["accessor"] if is_auth else "",
         id_field="accessor",
         guards=(name,),
-        opt_ins={"local_aliases": rules.SHARED_ENTITIES} if is_auth and entry.get("local") else {},
     )
     inventory.documents.append(mount)
     read_tuning(api, mount, inventory)

@@ -154,14 +154,12 @@ def translate(failure: RpcFailure, address: str) -> Failure:
 
 
 def _from_http_status(status: int, address: str) -> Failure:
-    """Classify the response of a proxy, or of a server that is not a current node, to a gRPC-Web call."""
+    """Classify the response of a proxy, or of a server that is not a node, to a gRPC-Web call."""
     if status == 413:
         message = f"the proxy at {address} rejects a request of this size: raise its limit, or connect to a node."
         return Failure(errors.InvalidArgument(message), may_have_applied=False)
     if status in (502, 503, 504):
         advice = "The proxy cannot reach a node, or the node did not respond in time."
-    elif status == 505:
-        advice = "Nodes before 0.4.0 need HTTP/2 from end to end: upgrade them, or connect to a node directly."
     else:
         advice = "Check that it leads to a Holdfast node for every path, and has the right scheme, https:// or http://."
     error = errors.Unavailable(f"{address} responded with HTTP status {status}. {advice}", details={"address": address})

@@ -60,8 +60,6 @@ def plan_changes(state: VaultState, settings: VaultSettings) -> list[Change]:
     for mount in state.mounts:
         if mount.state == "unsuitable":
             raise LocalError(f"{describe_unsuitable(mount)}. Move it, or set azure.{mount.kind} in node.yaml.")
-    if not state.has_feature_level:
-        raise LocalError("a vault needs feature level 5. See `holdfast operator feature-level status`.")
     changes = [*_plan_logins(state, settings), *_plan_roles(state)]
     for mount in state.mounts:
         changes += _plan_mount(state, mount, settings)

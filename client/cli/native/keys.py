@@ -10,7 +10,6 @@ from holdfast.client.cli.input.key_files import read_key_files, split_recipients
 from holdfast.client.cli.output.formats import table, timestamp
 from holdfast.client.key_results import KeyStatus, NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -88,8 +87,6 @@ def _rekey_init(app: App, share: str | None, flags: Mapping[str, Any]) -> None:
         )
     for warning in status.warnings:
         app.caution(warning)
-    if flags["rotate_root_key"] and not status.warnings:  # servers before 0.7.0 send none
-        app.warn_on_terminal(OLD_KEYS_WARNING)
     if flags["recover_from"]:
         _recover(app, flags["recover_from"], status.nonce, yes=True)
         return

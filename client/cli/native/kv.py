@@ -19,7 +19,7 @@ from holdfast.client.cli.output.responses import RequestShown
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.common.kv_paths import NO_SECRET, is_missing_secret
-from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unimplemented
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.results import KvSecret, KvVersion
@@ -155,7 +155,7 @@ class NativeKv(Dialect):
         self.app.print_message("Metadata written.")
 
     def patch_metadata(self, changes: Options) -> None:
-        """Patch in one request, or with a read and a write for older nodes and without the "patch" capability."""
+        """Patch in one request, or with a read and a write without the "patch" capability."""
         if not changes:
             raise LocalError(
                 "specify a change, such as -custom-metadata=key=value or -max-versions=N.", field="custom_metadata"
@@ -163,7 +163,7 @@ class NativeKv(Dialect):
         with self._connect(versioned=True) as (client, location):
             try:
                 requests.patch_metadata(location, changes).send(client)
-            except (PermissionDenied, Unimplemented) as denial:
+            except PermissionDenied as denial:
                 with _reporting(denial):
                     self._rewrite_metadata(client, location, changes)
         self.app.print_message("Metadata written.")
@@ -234,7 +234,7 @@ class NativeKv(Dialect):
 
 
 @contextmanager
-def _reporting(denial: PermissionDenied | Unimplemented) -> Iterator[None]:
+def _reporting(denial: PermissionDenied) -> Iterator[None]:
     """Raise the error of a first attempt if the fallback is denied too."""
     try:
         yield

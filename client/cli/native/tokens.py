@@ -8,7 +8,7 @@ from holdfast.client.cli.dialects import Dialect
 from holdfast.client.cli.output.formats import pairs
 from holdfast.client.cli.output.responses import envelope
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.logical_response import LogicalResponse
@@ -33,8 +33,7 @@ class NativeTokens(Dialect):
         if field:
             self.app.show_field(data, field)
         else:
-            # Fields appear under `.data`, as in Vault, and at the top level, as in earlier releases.
-            self.app.show(envelope(response) | data | {"data": data}, lambda: pairs(data))
+            self.app.show(envelope(response), lambda: pairs(data))
 
     def read_optional_token(self, argument: str | None) -> str | None:
         """Return the token argument. An empty one is kept, and then rejected."""
@@ -60,12 +59,7 @@ class NativeTokens(Dialect):
         if local:
             data["local"] = True
         with self.app.client() as client:
-            try:
-                response = client.logical.write(call, data)
-            except InvalidArgument:
-                if not data.pop("local", False):
-                    raise
-                response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
+            response = client.logical.write(call, data)
         if prefix:
             self.app.print_target()
         tokens = (response.data or {}).get("revoked")

@@ -40,9 +40,7 @@ def capacity(app: App) -> None:
     if report["truncated"]:
         app.warn_on_terminal("some destinations are omitted, the healthy ones first: select a namespace to see them")
     if missing := ", ".join(report["missing_nodes"]):
-        app.warn_on_terminal(
-            f"the destinations of {missing} are unknown: check that every node is running and upgraded"
-        )
+        app.warn_on_terminal(f"the destinations of {missing} are unknown: check that every node is running")
     app.show(report, lambda: _format(report))
 
 

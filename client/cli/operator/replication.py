@@ -368,8 +368,6 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
     with app.grpc_client() as client:
         both = client.logical.read(f"{_BASE}/status").data or {}
         kind = next((kind for kind, state in both.items() if state["mode"] == "secondary"), "")
-        if kind == "performance" and dr_operation_token and not both[kind].get("copied", both[kind]["whole"]):
-            kind = "dr"  # the only path on which 0.3.0 accepts an operation token
         if kind:
             parameters = _operation(dr_operation_token, kind == "performance")
             client.logical.write(f"{_BASE}/{kind}/secondary/disable", parameters)
@@ -394,7 +392,7 @@ def _secondary_token(argument: str | None, *, line: bool = False) -> str:
 
 
 def _given(**parameters: object) -> dict[str, Any]:
-    """Return the parameters that are set. Older releases warn about those that they do not know."""
+    """Return the parameters that are set."""
     return {name: value for name, value in parameters.items() if value}
 
 
@@ -503,12 +501,12 @@ def _format_status(state: Mapping[str, Any]) -> str:
 
 
 def _secondary(state: Mapping[str, Any]) -> dict[str, object]:
-    primary, problems = state["primary"], state.get("problems", ["a copy is incomplete"])  # 0.2.0 names none
+    primary = state["primary"]
     facts: dict[str, object] = {
         "Primary": "none" if primary is None else primary["cluster_name"],
         "State": "stopped: the primary lacks data that this cluster has" if state.get("forked") else state["activity"],
         "Behind": _lag(state),
-        "Can Be Promoted": "yes" if state["whole"] else f"not yet: {'; '.join(problems)}",
+        "Can Be Promoted": "yes" if state["whole"] else f"not yet: {'; '.join(state['problems'])}",
         "Last Contact": state["last_contact"] or "never",
     }
     if promotion := state.get("promotion"):

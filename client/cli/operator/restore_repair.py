@@ -109,7 +109,7 @@ def repair(
     if not (dry_run or yes or app.interactive):
         raise click.UsageError("there is no terminal to confirm at: review the list with -dry-run, then pass -yes")
     with app.grpc_client() as client:
-        report = read_report(client, prefix, needs_differences=bool(options or keep_restored))
+        report = read_report(client, prefix)
         if "uncompared" in report.obsolete:
             app.caution("The restore could not read all of the replaced state, so it may not list every later key.")
         findings = report.findings

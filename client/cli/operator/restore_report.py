@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.output.formats import plain, table
-from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -45,7 +44,7 @@ class Report:
     """The number of changes, below any path, that the caller may not learn of."""
     obsolete: list[str] = field(default_factory=list)
     is_complete: bool = True
-    """False if the replaced state could not be compared, or the node lists no undone changes."""
+    """False if the replaced state could not be compared."""
     has_unlisted: bool = False
     """Whether the cluster reports that a restore's changes are not all listed, until that is dismissed."""
 
@@ -58,24 +57,22 @@ class Report:
         return sorted({path for entry in (*self.differences, *self.changes) if (path := entry.get("removed_with"))})
 
 
-def read_report(client: Client, prefix: str, *, needs_differences: bool = False) -> Report:
+def read_report(client: Client, prefix: str) -> Report:
     """Read the entries below a prefix, and those that a removal below it has ended."""
     report = Report()
     lists = {"findings": report.findings, "differences": report.differences, "changes": report.changes}
     after = ""
     while True:
         page = client.logical.read(PATH, {"after": after}).data or {}
-        if needs_differences and "differences" not in page:
-            raise FailedPrecondition("this node runs an older version, which does not compare keys: upgrade it")
         for name, entries in lists.items():
-            for entry in page.get(name, ()):
+            for entry in page[name]:
                 if is_below(entry["path"], prefix) or is_below(entry.get("removed_with", ""), prefix):
                     entries.append(entry)
-        report.hidden_changes += page.get("hidden_changes", 0)
+        report.hidden_changes += page["hidden_changes"]
         report.obsolete.extend(page["obsolete"])
         ids = [*page["obsolete"], *(finding["id"] for finding in page["findings"])]
-        report.is_complete &= "changes" in page and "uncompared" not in ids
-        report.has_unlisted |= not page.get("lists_all_changes", True)
+        report.is_complete &= "uncompared" not in ids
+        report.has_unlisted |= not page["lists_all_changes"]
         if not (after := page["next"]):
             break
     kinds = list(dict.fromkeys(finding["kind"] for finding in report.findings))

@@ -1,8 +1,7 @@
 """`holdfast operator replication unsent`: the changes that this cluster had and a promoted cluster lacked."""
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
@@ -13,12 +12,10 @@ from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.errors import EXIT_REMOTE
 from holdfast.client.cli.output.formats import plain, table
 from holdfast.client.replication import DR
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 _UNSENT = f"{DR}/unsent"
 _PAGE_SIZE = 1000
-_OUTDATED = "this cluster runs an older version: upgrade it"
-_UNSUPPORTED = "the request has an unsupported parameter"
 
 _id_option = click.option(
     "--id", "change_id", metavar="ID", help="Select only the change with this ID in `unsent list`."
@@ -126,17 +123,17 @@ def apply(
       holdfast operator replication unsent apply -force secret/myapp
       holdfast operator replication unsent apply -recover-as=orders-london transit/keys/orders
     """
-    parameters = {"path": path, "force": force} | ({"recover_as": recover_as} if recover_as else {})
+    parameters = {"path": path, "force": force, "detailed": True} | ({"recover_as": recover_as} if recover_as else {})
     question = "The unsent changes, including deletions and revocations, take effect at the primary."
     if change_id is not None:
-        change = _find_change(app, change_id, path)  # an older release would ignore the ID, and apply all changes
+        change = _find_change(app, change_id, path)
         question = f"This change takes effect at the primary:\n\n{_table([change])}\n\n"
         parameters["id"] = change_id
     if dry_run:
         _preview(app, parameters)
         return
     app.confirm(question, yes=yes)
-    result, parameters = _send_detailed(app, partial(_write, app), parameters)
+    result = _write(app, parameters)
     applied: list[Mapping[str, Any]] = [*result["applied"]]
     while result["more"]:
         result = _write(app, parameters)
@@ -180,30 +177,9 @@ def _read(app: App, parameters: Mapping[str, Any], path: str = _UNSENT) -> dict[
     return data
 
 
-def _send_detailed(
-    app: App, send: Callable[[dict[str, Any]], dict[str, Any]], parameters: dict[str, Any]
-) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Ask for one change per object, if all nodes support that. Also return the parameters that worked."""
-    detailed = parameters | {"detailed": True}
-    try:
-        return send(detailed), detailed
-    except FailedPrecondition as error:
-        reason = error.message
-    except InvalidArgument as error:
-        if not error.message.startswith(_UNSUPPORTED):
-            raise
-        if parameters.keys() & {"id", "preview"}:
-            raise FailedPrecondition(_OUTDATED) from None
-        reason = "This cluster runs an older version."
-    result = send(parameters)
-    app.caution(f"All users or roles of a mount are one change. {reason}")
-    return result, parameters
-
-
 def _load_changes(app: App, selection: Mapping[str, str]) -> list[Mapping[str, Any]]:
-    page, parameters = _send_detailed(app, partial(_read, app), {**selection, "limit": _PAGE_SIZE, "after": ""})
-    if "changes" not in page:
-        raise FailedPrecondition(_OUTDATED)
+    parameters = {**selection, "detailed": True, "limit": _PAGE_SIZE, "after": ""}
+    page = _read(app, parameters)
     changes = [*page["changes"]]
     while page["next"]:
         page = _read(app, parameters | {"after": page["next"]})
@@ -217,8 +193,6 @@ def _find_change(app: App, change_id: str, path: str) -> Mapping[str, Any]:
     if path:
         raise click.UsageError("-id already selects one change: omit PATH.")
     changes = _load_changes(app, {"id": change_id})
-    if any("id" not in change for change in changes):
-        raise FailedPrecondition(_OUTDATED)
     if not changes:
         raise NotFound("the primary already has this change")
     return changes[0]
@@ -227,7 +201,7 @@ def _find_change(app: App, change_id: str, path: str) -> Mapping[str, Any]:
 def _find_other_changes(app: App, path: str) -> list[Mapping[str, Any]]:
     """Return the changes at exactly a path, unless the only one is a KV secret's, or the caller may not list them."""
     try:
-        changes = [one for one in _load_changes(app, {"path": path}) if "id" in one and one["path"].strip("/") == path]
+        changes = [one for one in _load_changes(app, {"path": path}) if one["path"].strip("/") == path]
     except FailedPrecondition, PermissionDenied:
         return []
     return changes if any(change["kind"] != "secret" for change in changes) else []
@@ -253,10 +227,7 @@ def _compare(primary: Mapping[str, Any], unsent_side: Mapping[str, Any]) -> str:
 
 
 def _preview(app: App, parameters: dict[str, Any]) -> None:
-    """A preview is a read, so that an older release, which ignores the parameter, changes nothing."""
-    result, _ = _send_detailed(app, partial(_read, app), parameters | {"preview": True})
-    if "applied" not in result:
-        raise FailedPrecondition(_OUTDATED)
+    result = _read(app, parameters | {"preview": True})
     applied = _removals_first(result["applied"])
     listed = f"\n\n{_table(applied)}" if applied else ""
     text = f"Dry run: nothing was changed.\nChanges to re-apply: {len(applied)}.{listed}\n\n{_describe_skipped(result)}"

@@ -7,5 +7,5 @@ def added_name(identifier: str, name: str | None) -> str:
 
 
 def with_name(identifier: str, name: str | None) -> str:
-    """Return the identifier, followed by the readable name if that adds something. name: None from an older node."""
+    """Return the identifier, followed by the readable name if that adds something."""
     return f"{identifier} ({name})" if added_name(identifier, name) else identifier

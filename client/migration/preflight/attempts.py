@@ -13,7 +13,7 @@ from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.importer import read_catalog
 from holdfast.client.sync import Client
 from holdfast.common.migration.findings import Finding, Severity
-from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
+from holdfast.proto.errors import FailedPrecondition
 
 PASSED = "passed"
 PATH = "sys/import/preflight"
@@ -36,10 +36,7 @@ class Attempt(NamedTuple):
 
 def read_nodes(client: Client) -> list[str]:
     """Return the IDs of the nodes. Raises FailedPrecondition unless the cluster is empty, as an import requires."""
-    try:
-        state = client.logical.read(PATH).data or {}
-    except NotFound, Unimplemented:
-        raise FailedPrecondition("this cluster has no preflight: upgrade it to the version of this command") from None
+    state = client.logical.read(PATH).data or {}
     if state["content"]:
         raise FailedPrecondition(
             f"the import needs an empty cluster, and this one has {state['content']}: remove them, or initialize a new"
@@ -79,7 +76,7 @@ def check_imported_plugins(client: Client, barrier: Barrier) -> list[Finding]:
         return []
     try:
         nodes = (client.logical.read(PATH).data or {})["nodes"]
-    except NotFound, Unimplemented, FailedPrecondition:  # an earlier release, a drill, or past the activation
+    except FailedPrecondition:  # a drill, or past the activation
         return []
     return to_findings(try_targets(client, nodes, targets))
 

@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import IO, TYPE_CHECKING
 
-from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import SnapshotError
@@ -70,8 +69,6 @@ def check_cluster(client: Client) -> Catalog:
 
     Returns its plug-ins, for the plan. An interrupted import hides them until it is resumed.
     """
-    if read_cluster_status(client).version.startswith(("0.1.", "0.2.", "0.3.")):
-        raise FailedPrecondition("this cluster would reject parts of the import: upgrade it to Holdfast 0.4 or later")
     state = (client.logical.read("sys/import").data or {})["state"]
     if state not in ("none", "importing"):
         raise FailedPrecondition(

@@ -6,7 +6,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from datetime import datetime
 
-from holdfast.client.migration.rules import SHARED_ENTITIES
 from holdfast.client.migration.snapshot import registry
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import (
@@ -33,9 +32,6 @@ _REJECTIONS = (
     errors.Unimplemented,
 )
 """The errors that concern only the step. Any other error interrupts the import."""
-
-_OPT_INS = frozenset({"local_aliases", "reauthenticate_on_renewal", "vault_matching", "vault_session_names"})
-"""The parameters that make an object behave as in Vault. A cluster below feature level 6 gets it without them."""
 
 type _Outcome = tuple[Step, Sequence[str], errors.HoldfastError | None]
 
@@ -123,7 +119,7 @@ class _Sender:
     def _attempt(self, step: Step) -> list[_Outcome]:
         """Send a step. Halve a rejected batch until the invalid items are isolated."""
         try:
-            return [(step, self._send_supported(step), None)]
+            return [(step, self._send(step), None)]
         except _REJECTIONS as error:
             if len(step.names) == 1:
                 return [(step, (), error)]
@@ -133,18 +129,6 @@ class _Sender:
             data = {**step.data, step.batch_field: step.data[step.batch_field][half]}
             outcomes += self._attempt(replace(step, names=step.names[half], data=data))
         return outcomes
-
-    def _send_supported(self, step: Step) -> Sequence[str]:
-        try:
-            return self._send(step)
-        except errors.FailedPrecondition, errors.InvalidArgument:  # 0.6.0 does not know the parameters
-            has_opt_ins = step.kind.endswith((" role", "auth configuration", "mount"))
-            opt_ins = _OPT_INS.intersection(step.data) if has_opt_ins else ()
-            if not opt_ins:
-                raise
-        data = {name: value for name, value in step.data.items() if name not in opt_ins}
-        notes = [_describe_omission(name) for name in opt_ins]
-        return [*self._send(replace(step, data=data)), *notes]
 
     def _record(self, outcomes: Iterable[_Outcome]) -> None:
         for step, warnings, error in outcomes:
@@ -167,12 +151,6 @@ class _Sender:
                 except _REJECTIONS as second:
                     raise _stop(step, second) from None
         self._progress(self._report.imported.total())
-
-
-def _describe_omission(opt_in: str) -> str:
-    if opt_in == "local_aliases":
-        return SHARED_ENTITIES
-    return f"it differs from Vault's until you raise the feature level to 6 and set {opt_in}=true"
 
 
 def _stop(step: Step, error: errors.HoldfastError, causes: Iterable[Finding] = ()) -> SnapshotError:

@@ -120,7 +120,7 @@ def test_json_output_has_vault_fields(holdfast: Command, running: Running, tmp_p
     put = holdfast("kv put -format=json secret/j a=1").json
     assert put["data"]["deletion_time"] == ""
     looked_up = holdfast("token lookup -format=json").json
-    assert looked_up["data"]["policies"] == looked_up["policies"] == ["root"]
+    assert looked_up["data"]["policies"] == ["root"]
     got = holdfast("kv get -format=json secret/j").json
     for answer in (put, got, looked_up, holdfast("read -format=json secret/data/j").json):
         assert answer.keys() >= usual
