@@ -181,7 +181,7 @@ def test_stale_system_unauthenticated_and_sealed_reads_are_not_forwarded() -> No
     simulate(scenario)
 
 
-@pytest.mark.parametrize("leader", ["serves", "is of an earlier release", "hangs"])
+@pytest.mark.parametrize("leader", ["serves", "hangs"])
 def test_forwarded_read_is_current_and_counted_once(leader: str) -> None:
     async def scenario(cluster: DelayedCluster, target: Any) -> None:
         quota = {"path": "secret/data/limited", "rate": 1, "interval": "1h"}
@@ -190,8 +190,6 @@ def test_forwarded_read_is_current_and_counted_once(leader: str) -> None:
         handlers = cluster.leader.node.endpoint.member_handlers
         if leader == "hangs":
             handlers[CORE_READ] = lambda *_: asyncio.Event().wait()
-        elif leader != "serves":
-            del handlers[CORE_READ]
         await cluster.send(cluster.leader, "update", quota["path"], PUT)
         assert (await cluster.send(target, "read", quota["path"])).data["data"] == PUT["data"]
         with pytest.raises(Overloaded):

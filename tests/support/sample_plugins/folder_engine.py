@@ -18,7 +18,6 @@ class FolderEngine:
         self._limit = limit
         self._turns = turns
         self._delay_s = delay_s
-        self.has_listed = False
         self.evaluations = 0
         """How often `total` was evaluated. Each evaluation sleeps `turns` times for `delay_s`."""
 
@@ -42,7 +41,6 @@ class FolderEngine:
     async def _total(self, _ctx: HandlerContext, view: StorageView) -> Response:
         self.evaluations += 1
         total = len(await all_names(view, "item"))
-        self.has_listed = True
         for _ in range(self._turns):
             await asyncio.sleep(self._delay_s)
         view.put("total", b"%d" % total)

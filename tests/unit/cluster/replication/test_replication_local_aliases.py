@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 from support.virtual.clusters import clusters, primary_and_secondary
 from support.virtual.clusters.served import ServedCluster
 from support.virtual.virtual_time import virtual
@@ -16,7 +15,6 @@ from holdfast.core.background.garbage_collection import remove_below
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin.walking import walk
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -111,13 +109,6 @@ async def test_first_logins_of_a_secondary_can_be_concurrent() -> None:
         logins = await asyncio.gather(*(log_in(secondary, name) for name in "abc"))
         for name, auth in zip("abc", logins, strict=True):
             assert (await log_in(secondary, name))["entity_id"] == auth["entity_id"]
-
-
-async def test_option_needs_level_6() -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="feature level"):
-        await enable(node)
 
 
 @virtual

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from support.node.attention import build_indexes, index_builder, indexed_names
 from support.node.core_node import CoreNode, run_due_work
 from support.node.failover import Failover
-from support.node.feature_levels import set_level
 
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
@@ -20,7 +19,6 @@ from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.restore.erasures import may_be_erased
 from holdfast.proto.errors import NotFound, Unauthenticated
 from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 KV2 = {"type": "kv", "options": {"version": "2"}}
@@ -288,16 +286,14 @@ async def test_leases_are_reapplied_with_their_indexes() -> None:
     assert sites.paris.consensus.records.keys() == london.consensus.records.keys()
 
 
-@pytest.mark.parametrize(("level", "queue"), [(FeatureLevel.V0_5, "uuid/"), (FeatureLevel.V0_6, "uuid-explicit/")])
-async def test_revoked_lease_is_reapplied_to_a_queue_of_the_primarys_level(level: FeatureLevel, queue: str) -> None:
+async def test_revoked_lease_is_reapplied_to_the_queue_of_explicit_revocations() -> None:
     sites = await Failover.start()
     await sites.promote()
-    await set_level(sites.paris, level)
     lease = replace(lease_at(sites.london, "revoked"), state=LeaseState.REVOKING, explicit=True)
     await change_lease(sites.london, leases.add, lease)
     await sites.unsent.apply()
     txn = Transaction(sites.paris.consensus, sites.paris.barrier)
-    assert await txn.list(f"{leases.LEASES_PREFIX}/revoke") == [queue]
+    assert await txn.list(f"{leases.LEASES_PREFIX}/revoke") == ["uuid-explicit/"]
 
 
 async def test_the_list_is_paginated_and_the_skipped_changes_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,9 +10,10 @@ from support.node.core_node import CoreNode, request_id
 from support.node.local_consensus import LocalConsensus
 from support.node.stored_state import count_tokens
 
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
-from holdfast.core.tokens.store import DEPTH_MAX
+from holdfast.core.tokens.store import DEPTH_MAX, tokens_prefix
 from holdfast.proto.errors import (
     FailedPrecondition,
     InvalidArgument,
@@ -21,6 +22,7 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
+from holdfast.storage.transaction import Transaction
 
 ALL = 'path "*" { capabilities = ["create", "read", "update", "delete", "list"] }'
 
@@ -128,6 +130,21 @@ async def test_revoke_orphan_preserves_children(node: CoreNode) -> None:
     assert await valid(node, child)
     assert await valid(node, grandchild)
     assert (await node.ask("read", "auth/token/lookup-self", token=child))["orphan"]
+
+
+async def test_cleanup_deletes_the_marker_of_a_parent_from_below_feature_level_3() -> None:
+    node = await CoreNode().bootstrap()
+    tokens = tokens_prefix(ROOT)
+    before = await Transaction(node.consensus, node.barrier).list(f"{tokens}/id")
+    parent = await make(node)
+    txn = Transaction(node.consensus, node.barrier)
+    (parent_hash,) = set(await txn.list(f"{tokens}/id")).difference(before)
+    marker = f"{tokens}/child-created/{parent_hash}"
+    txn.put(marker, b"")
+    await node.consensus.propose(txn.batch(), timeout_s=1)
+    await node.ask("update", "auth/token/revoke", {"token": parent})
+    await node.jobs.expire_leases()
+    assert await Transaction(node.consensus, node.barrier).get(marker) is None
 
 
 @pytest.mark.parametrize("head_start", range(12))

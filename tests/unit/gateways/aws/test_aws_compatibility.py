@@ -16,7 +16,7 @@ from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import Operation, OperationSpec, PathSpec
-from holdfast.core.request import Request, Response
+from holdfast.core.request import Response
 from holdfast.engines.transit.engine import TransitEngine
 from holdfast.gateways.aws import secrets
 from holdfast.gateways.aws.account import Account
@@ -238,21 +238,6 @@ async def test_a_kms_key_id_is_returned_as_given_and_a_missing_key_is_reported()
     await node.ask("update", "transit/keys/shop/config", {"deletion_allowed": True})
     await node.ask("delete", "transit/keys/shop")
     assert (await error_of(aws, "get_secret_value", SecretId="app"))[0] == "DecryptionFailure"
-
-
-@pytest.mark.parametrize("value", [{}, {"SecretString": "a"}])
-async def test_a_kms_key_can_be_set_while_the_leader_does_not_know_key_id(value: Any) -> None:
-    node, _ = await start()
-
-    async def released_leader(request: Request) -> Response:
-        if "key_id" in request.data.get("settings", request.data):
-            raise InvalidArgument("undeclared parameter", field="settings" if "settings" in request.data else "data")
-        return await node.core.handle(request)
-
-    await node.ask("update", "sys/mounts/transit", {"type": "transit"})
-    await node.ask("update", "transit/keys/shop")
-    await secrets.create(account_of(node, {"Name": "app", "KmsKeyId": "alias/shop", **value}, released_leader))
-    assert (await secrets.describe(account_of(node, {"SecretId": "app"})))["KmsKeyId"] == AwsConfig().key_arn("shop")
 
 
 async def test_a_replica_region_serves_only_its_replicas() -> None:

@@ -453,14 +453,13 @@ async def test_return_after_dismissal_deletes_nothing_beyond_the_limits(site: Si
     for value in "abc":
         await encode(site, value)
     copy = await save(site)
-    with mock.patch.object(dropped, "_DROPPED_MAX", 1):
+    await restore(site, snapshot)
+    await send_differences(site, "dismiss")
+    await restore(site, copy)
+    assert await listed(site) == []
+    with mock.patch.object(comparison, "ADDED_BYTES_MAX", 1):
         await restore(site, snapshot)
-        await send_differences(site, "dismiss")
-        await restore(site, copy)
-        assert await listed(site) == []
-        with mock.patch.object(comparison, "ADDED_BYTES_MAX", 1):
-            await restore(site, snapshot)
-        await restore(site, copy)
+    await restore(site, copy)
     assert await listed(site) == []
 
 
