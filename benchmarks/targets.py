@@ -9,6 +9,7 @@ import msgspec
 import yaml
 
 from holdfast.benchmarks.record import Comparison, Record, Series
+from holdfast.benchmarks.servers.checkout import LAST_RELEASE
 from holdfast.benchmarks.servers.contract import WITH_WORKERS
 from holdfast.common.yaml_loader import load_yaml
 
@@ -112,7 +113,8 @@ class Verdict:
 def read(path: Path, suite: str = "") -> list[Target]:
     """Read the targets of a file, except those of another suite. Raises TargetsError."""
     try:
-        targets = msgspec.convert(load_yaml(path.read_text()), list[Target])
+        text = path.read_text().replace("@LAST_RELEASE", f"@{LAST_RELEASE}")
+        targets = msgspec.convert(load_yaml(text), list[Target])
     except (OSError, yaml.YAMLError, ValueError) as error:
         raise TargetsError(f"{path}: {error}") from error
     return [target for target in targets if target.suite in ("", suite)]

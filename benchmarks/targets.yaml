@@ -12,6 +12,7 @@
 # at_most, at_least: a number.
 # beside: alternatively, the maximum ratio to another server in the same run, or the minimum for a throughput. The first
 #   listed server that was measured, with at most one failure per 100 operations, is the baseline; the output names it.
+#   In holdfast@LAST_RELEASE, the last release's version is substituted.
 # beside_workload: the limit applies to the ratio to another workload.
 # headline: the tables that open RESULTS.md have this target.
 # suite: fleet restricts the target to `holdfast-bench fleet`.
@@ -32,16 +33,16 @@
 - {name: CPU time of a Kubernetes login, workload: login-kubernetes, figure: cpu_us, beside: {vault: 0.65}}
 
 # Beside the last release, with the whole fleet: the part `release`.
-- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.8.0: 1.05}}
-- {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@0.8.0: 1.03}}
-- {suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.8.0: 1}}
-- {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.8.0: 0.8333}}
-- {suite: fleet, name: throughput of one sequential writer at the leader, workload: writers-1, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
-- {suite: fleet, name: throughput of four sequential writers at the leader, workload: writers-4, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
-- {suite: fleet, name: throughput of ten sequential writers at the leader, workload: writers-10, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
-- {suite: fleet, name: throughput of one sequential writer at a follower, workload: writers-1-follower, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
-- {suite: fleet, name: throughput of four sequential writers at a follower, workload: writers-4-follower, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
-- {suite: fleet, name: throughput of ten sequential writers at a follower, workload: writers-10-follower, figure: per_second, beside: {holdfast@0.8.0: 0.95}}
+- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@LAST_RELEASE: 1.05}}
+- {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@LAST_RELEASE: 1.03}}
+- {suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@LAST_RELEASE: 1}}
+- {suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@LAST_RELEASE: 1.03}}
+- {suite: fleet, name: throughput of one sequential writer at the leader, workload: writers-1, figure: per_second, beside: {holdfast@LAST_RELEASE: 0.95}}
+- {suite: fleet, name: throughput of four sequential writers at the leader, workload: writers-4, figure: per_second, beside: {holdfast@LAST_RELEASE: 0.95}}
+- {suite: fleet, name: throughput of ten sequential writers at the leader, workload: writers-10, figure: per_second, beside: {holdfast@LAST_RELEASE: 0.95}}
+- {suite: fleet, name: throughput of one sequential writer at a follower, workload: writers-1-follower, figure: per_second, beside: {holdfast@LAST_RELEASE: 0.95}}
+- {suite: fleet, name: throughput of four sequential writers at a follower, workload: writers-4-follower, figure: per_second, beside: {holdfast@LAST_RELEASE: 0.95}}
+- {suite: fleet, name: throughput of ten sequential writers at a follower, workload: writers-10-follower, figure: per_second, beside: {holdfast@LAST_RELEASE: 0.95}}
 
 # Stability.
 - {name: duration of the cold start, workload: cold-start, figure: seconds, beside: {vault: 0.4}}

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from statistics import median
 
 from holdfast.benchmarks.calls.count import CallCounts, outside_raft
+from holdfast.benchmarks.servers.checkout import LAST_RELEASE
 
-RELEASE = "0.8.0"
 GROWTH_MAX = 1.03
 
 Runs = Sequence[Mapping[str, CallCounts]]
@@ -37,7 +37,10 @@ def compare(runs: Runs, released_runs: Runs) -> list[Growth]:
 
 def markdown(growths: Sequence[Growth]) -> str:
     """Format the comparison as a table."""
-    lines = [f"| request | calls outside Raft | {RELEASE} | ratio, at most {GROWTH_MAX} | |", "|---|---|---|---|---|"]
+    lines = [
+        f"| request | calls outside Raft | {LAST_RELEASE} | ratio, at most {GROWTH_MAX} | |",
+        "|---|---|---|---|---|",
+    ]
     for one in growths:
         figures = f"{one.calls:,.1f} | {one.released_calls:,.1f} | {one.calls / one.released_calls:.3f}"
         lines.append(f"| {one.kind} | {figures} | **{'pass' if one.is_within_budget else 'FAIL'}** |")

@@ -4,6 +4,7 @@ import click
 
 from holdfast.benchmarks.calls import budget
 from holdfast.benchmarks.calls.count import READS, count_calls, outside_raft
+from holdfast.benchmarks.servers.checkout import LAST_RELEASE
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.wire.contract import ConnectionLost, NotInstalled
 
@@ -14,7 +15,7 @@ from holdfast.benchmarks.wire.contract import ConnectionLost, NotInstalled
 @click.option("--reads", default=READS, type=click.IntRange(1), help="The number of requests of each kind.")
 @click.option("--functions", default=0, type=click.IntRange(0), help="List this many of the most called functions.")
 @click.option(
-    "--check", is_flag=True, help=f"Also count {budget.RELEASE}, and exit with 1 if a request is over its budget."
+    "--check", is_flag=True, help=f"Also count {LAST_RELEASE}, and exit with 1 if a request is over its budget."
 )
 @click.option("--rounds", default=3, type=click.IntRange(1), help="With --check: how often to count each version.")
 def calls(*, commit: str, nodes: int, reads: int, functions: int, check: bool, rounds: int) -> None:
@@ -43,10 +44,10 @@ def _check_budget(nodes: int, commit: str, reads: int, rounds: int) -> None:
     for number in range(1, rounds + 1):
         click.echo(f"round {number} of {rounds}", err=True)
         runs.append(count_calls(nodes, commit, reads))
-        released_runs.append(count_calls(nodes, budget.RELEASE, reads))
+        released_runs.append(count_calls(nodes, LAST_RELEASE, reads))
     growths = budget.compare(runs, released_runs)
     click.echo(budget.markdown(growths))
     if over := [growth.kind for growth in growths if not growth.is_within_budget]:
         raise click.ClickException(
-            f"over the budget: {', '.join(over)}. Compare --functions 100 with and without --commit {budget.RELEASE}"
+            f"over the budget: {', '.join(over)}. Compare --functions 100 with and without --commit {LAST_RELEASE}"
         )

@@ -7,13 +7,12 @@ from holdfast.benchmarks.fleet.population import TARGET_SIZE
 from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, KEY_WORKLOADS, WORKLOADS, WRITER_WORKLOADS
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.results_page import HEADLINE
+from holdfast.benchmarks.servers.checkout import LAST_RELEASE
 from holdfast.benchmarks.workloads.contract import SECRETS
 
 ROUNDS = 5
 SECONDS = 5.0
 """The default, and the least that a published run may have, unless its part has other `seconds`."""
-
-RELEASE = "0.8.0"
 
 
 @dataclass(frozen=True)
@@ -96,18 +95,18 @@ _SIZING = Part(
 )
 _RELEASE_ROUND_FACTORS = {"get-fleet": 2, "get-new-tls": 2, "put": 2} | {each.name: 8 for each in WRITER_WORKLOADS}
 _RELEASE = Part(
-    f"A comparison with {RELEASE}",
+    f"A comparison with {LAST_RELEASE}",
     dict.fromkeys(_RELEASE_ROUND_FACTORS, ("holdfast",)),
     round_factors=_RELEASE_ROUND_FACTORS,
     size=_MAIN.size,  # a smaller fleet does not fill the caches
-    servers=("holdfast", f"holdfast@{RELEASE}"),
+    servers=("holdfast", f"holdfast@{LAST_RELEASE}"),
     seconds=1.0,
 )
 _REGRESSION = Part(
-    f"The fleet mix and writes beside {RELEASE}",
+    f"The fleet mix and writes beside {LAST_RELEASE}",
     _select("get-fleet", "put", "put-200"),
     size=_TENTH,
-    servers=("holdfast", f"holdfast@{RELEASE}"),
+    servers=("holdfast", f"holdfast@{LAST_RELEASE}"),
 )
 _WORKERS = Part(
     "Workers with the whole fleet",

@@ -10,7 +10,16 @@ from holdfast.client.local.node import free_ports
 
 _ROOT = Path(__file__).resolve().parents[2]
 _EXCEPT_RESULTS = (":!*.md", ":!benchmarks/*.svg", ":!benchmarks/raw")
-RELEASES = {"0.4.0": "63e784e5", "0.5.0": "bb27d465", "0.6.0": "0b0592b6", "0.7.0": "40ccea7c", "0.8.0": "75fd0783"}
+RELEASES = {
+    "0.4.0": "63e784e5",
+    "0.5.0": "bb27d465",
+    "0.6.0": "0b0592b6",
+    "0.7.0": "40ccea7c",
+    "0.8.0": "75fd0783",
+    "0.9.0": "461d4f2c",
+}
+LAST_RELEASE = list(RELEASES)[-1]
+"""The baseline of the budget of calls, and of the targets that limit growth."""
 
 _CREATE = """
 import sys

@@ -37,7 +37,7 @@ _PREPARE_ROOT = """
     echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
 """
 _DOWNLOADS = "softhsm2"
-_DEBIAN_12_DOWNLOADS = "python3.11 rpm qemu-user-static libc6:arm64 libstdc++6:arm64 zlib1g:arm64"
+_DEBIAN_12_DOWNLOADS = "rpm qemu-user-static libc6:arm64 libstdc++6:arm64 zlib1g:arm64"
 
 
 def build_package(directory: Path) -> Path:

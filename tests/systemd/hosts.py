@@ -98,9 +98,9 @@ class Hosts:
         for root in ("", *(f"hosts/{address}" for address in ADDRESSES)):
             copy_tree(installation, self._machine.root / root / path.removeprefix("/"))
 
-    def follow_tutorial(self, *omitted: str) -> None:
-        """Run the production tutorial without some texts, and compare its output."""
-        for mode, code, expected in steps("production-cluster", dict.fromkeys(omitted, "")):
+    def follow_tutorial(self) -> None:
+        """Run the production tutorial, and compare its output."""
+        for mode, code, expected in steps("production-cluster", {}):
             if mode == "repeat":
                 eventually_passes(partial(self.check, code, expected), code)
             else:

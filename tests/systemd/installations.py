@@ -55,7 +55,8 @@ def build_current(command: str) -> Path:
 
 
 def build_last_release() -> Path:
-    """Install the last release with its own script and lock, on Debian's Python, for the path /opt/holdfast."""
+    """Install the last release with its own script and lock, for the path /opt/holdfast."""
+    build_python()
     installation = _OPT / Path(OLD).name
     if not installation.exists():
         with tempfile.TemporaryDirectory() as checkout:
@@ -64,7 +65,7 @@ def build_last_release() -> Path:
                 cwd=checkout,
                 check=True,
             )
-            install = "PYTHON=/usr/bin/python3 packaging/install-locked /opt/holdfast full . server"
+            install = f"PYTHON={PYTHON_PREFIX}/bin/python packaging/install-locked /opt/holdfast full . server"
             _run_with_private_opt(f"{install}; mv -T /opt/holdfast {OLD}", checkout)
     return installation
 

@@ -101,7 +101,7 @@ def fail_upgrade_and_roll_back(hosts: Hosts, address: str) -> None:
 
 def test_upgrade_and_rollback_fail_no_request(hosts: Hosts) -> None:
     hosts.install(build_last_release(), "/opt/holdfast")
-    hosts.follow_tutorial("strict_rules: true\n", "strict_requests: true\n")  # which the last release lacks
+    hosts.follow_tutorial()
     hosts.run(build_login_script())
     hosts.start_load_balancer()
     with hosts.traffic():

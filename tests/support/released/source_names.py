@@ -1,4 +1,4 @@
-"""Finds the names of classes and loggers in a version's source, without importing it.
+"""Finds the names of classes in a version's source, without importing it.
 
 A source is the directory that contains the package `holdfast`.
 """
@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 _CLASS = re.compile(r"^class (\w+)", re.MULTILINE)
-_LOGGER = re.compile(r"""get_?[lL]ogger\(\s*(?:__name__|"(holdfast[\w.]*)")""")
 
 
 def _read_modules(source: Path) -> Iterator[tuple[str, str]]:
@@ -20,11 +19,6 @@ def _read_modules(source: Path) -> Iterator[tuple[str, str]]:
         for file in (Path(directory, name) for name in names if name.endswith(".py")):
             module = ".".join(file.relative_to(source).with_suffix("").parts)
             yield module.removesuffix(".__init__"), file.read_text()
-
-
-def find_loggers(source: Path) -> set[str]:
-    """Return the names of the product's own loggers."""
-    return {name or module for module, text in _read_modules(source) for name in _LOGGER.findall(text)}
 
 
 def _find_classes(source: Path) -> set[str]:

@@ -3,7 +3,8 @@
 import pytest
 from click.testing import CliRunner
 
-from holdfast.benchmarks.calls import budget, command, count
+from holdfast.benchmarks.calls import command, count
+from holdfast.benchmarks.servers.checkout import LAST_RELEASE
 
 
 @pytest.mark.parametrize(("median", "exit_code", "row"), [(102, 0, "1.020 | **pass**"), (104, 1, "1.040 | **FAIL**")])
@@ -11,7 +12,7 @@ def test_growth_beyond_the_budget_fails(monkeypatch, median, exit_code, row):
     rounds = iter([90, 500, median])
 
     def count_calls(_nodes, commit, _reads):
-        if commit == budget.RELEASE:
+        if commit == LAST_RELEASE:
             return {"login": {"holdfast.core:handle": 100}}
         return {"login": {"holdfast.core:handle": next(rounds), "holdfast.cluster.raft.node:tick": 50}}
 

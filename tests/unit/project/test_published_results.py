@@ -9,10 +9,9 @@ import pytest
 from support.inputs.benchmark_results import PAGES, ROOT, copy_pages, invent_result
 
 from holdfast.benchmarks import footprint, results_page, targets
-from holdfast.benchmarks.fleet.parts import RELEASE
 from holdfast.benchmarks.publish import pages, saved
 from holdfast.benchmarks.publish.sections import FOOTPRINT, SECTIONS, Section
-from holdfast.benchmarks.servers.checkout import RELEASES
+from holdfast.benchmarks.servers.checkout import LAST_RELEASE, RELEASES
 
 RAW = ROOT / saved.DIRECTORY
 MEASUREMENTS = ROOT / pages.MEASUREMENTS
@@ -59,7 +58,7 @@ def test_section_was_measured_since_the_last_release(section: Section) -> None:
     result = saved.read(RAW, section)
     assert result is not None, advice
     assert result.command == section.command, advice
-    since = subprocess.check_output(["git", "rev-list", f"{RELEASES[RELEASE]}..HEAD"], cwd=ROOT, text=True)
+    since = subprocess.check_output(["git", "rev-list", f"{RELEASES[LAST_RELEASE]}..HEAD"], cwd=ROOT, text=True)
     assert result.commit in since.split(), advice
 
 
