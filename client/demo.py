@@ -44,9 +44,7 @@ DRAWS = 4
     show_default=True,
     help="Directory of the cluster's files.",
 )
-@click.option("--vault-mode", is_flag=True, help="Create the cluster in Vault mode. An existing one is not changed.")
-@click.option("--strict-rules", is_flag=True, help="Likewise, with strict_rules.")
-@click.option("--strict-requests", is_flag=True, help="Likewise, with strict_requests.")
+@click.option("--strict-requests", is_flag=True, help="Turn on strict_requests, unless the cluster exists.")
 def main(nodes: int, directory: Path, **settings: bool) -> None:
     """Start a demo cluster on loopback and show its state until Ctrl-C.
 
@@ -219,8 +217,6 @@ class Demo:
             f" {self.cluster.directory}/ (mode 0600).\nOn a real cluster, give each share to a different"
             " person and store none of them with the data."
         )
-        if result.vault_mode:
-            print("Vault mode is on: this cluster uses Vault's rules and defaults. See docs/reference/vault-mode.md.\n")
 
     def _enable_audit_log(self) -> None:
         """Enable a small, rotated audit log for audit search, unless the cluster has had one."""

@@ -66,7 +66,7 @@ AuditedHeader = tuple[str, str, bool]
 """An HTTP header's lower-case name and value, and whether the audit log hashes the value."""
 
 URI_HEADER = ":path"
-"""In Vault mode, the audited header that holds the request's URI if it has a query. HTTP/2 has the same name for it."""
+"""The audited header that holds the request's URI if it has a query. HTTP/2 has the same name for it."""
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):

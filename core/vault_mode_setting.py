@@ -1,4 +1,4 @@
-"""The stored setting. Handlers find it in `HandlerContext.vault_mode` and `like_vault`."""
+"""The stored setting. Handlers find it in `HandlerContext.vault_mode`."""
 
 from collections.abc import Awaitable
 
@@ -16,9 +16,9 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: bool
     strict_rules: bool = False
-    """Lists and templates keep the rules of the mode being off, which are OpenBao's too. Needs feature level 4."""
-    omits_unset: bool = False
-    """An unset `listing_visibility` is omitted. A mode that 0.6.0 or earlier enabled keeps its released responses."""
+    """Lists and templates keep the rules of the mode being off, which are OpenBao's too."""
+    omits_unset: bool = True
+    """Read only by 0.9.0, whose nodes then omit an unset `listing_visibility`, as this release always does."""
     format: int = FORMAT
 
     @property
@@ -46,7 +46,7 @@ def _decode(record: bytes | None) -> Setting:
     return decode_record(record, Setting, "the setting of Vault mode") or Setting(enabled=False)
 
 
-def store_vault_mode(txn: Transaction, *, enabled: bool, strict_rules: bool = False, omits_unset: bool = True) -> None:
-    """Write the setting. Enabling it needs feature level 3, because earlier releases would ignore it."""
-    setting = Setting(enabled=enabled, strict_rules=strict_rules, omits_unset=omits_unset)
+def store_vault_mode(txn: Transaction, *, enabled: bool, strict_rules: bool = False) -> None:
+    """Write the setting."""
+    setting = Setting(enabled=enabled, strict_rules=strict_rules)
     txn.put(SETTING_PATH, msgspec.msgpack.encode(setting))

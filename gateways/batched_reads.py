@@ -16,7 +16,7 @@ from holdfast.core.reads.batch_queue import BatchQueue
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Receive, Reply, Scope, Send
 from holdfast.gateways.common.accounts import CallAccount
-from holdfast.gateways.common.call import VAULT_MODE, select_audited_headers, timeout_of
+from holdfast.gateways.common.call import select_audited_headers, timeout_of
 from holdfast.gateways.common.interceptor import Interceptor, ReadBatch
 from holdfast.gateways.common.read_format import ReadFormat
 from holdfast.gateways.grpc.reads import GET_PATH, GRPC_READ
@@ -104,7 +104,6 @@ class BatchedReads:
                 if isinstance(outcome, Response):
                     reply = read.format.encode(request, outcome)
                 else:
-                    VAULT_MODE.set(await self._inspector.is_vault_mode())
                     reply = read.format.encode_error(request, outcome)
                 if read.rules.add_headers is not None:
                     reply.headers = read.rules.add_headers(reply.status, reply.headers)
@@ -124,7 +123,6 @@ class BatchedReads:
                 await account.hold_response(len(reply.body))
             except Overloaded as error:
                 reply.body = b""  # the task's arguments refer to it
-                VAULT_MODE.set(await self._inspector.is_vault_mode())
                 reply = read.format.encode_error(request, error)
                 if read.rules.add_headers is not None:
                     reply.headers = read.rules.add_headers(reply.status, reply.headers)

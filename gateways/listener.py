@@ -15,7 +15,6 @@ from holdfast.gateways.common.call import (
     AUDITED_HEADERS,
     LISTENER_TIMEOUT_S,
     PLUGIN_HEADERS,
-    VAULT_MODE,
     select_audited_headers,
 )
 from holdfast.gateways.common.limits import STALL_S
@@ -102,10 +101,8 @@ class Gateways:
             if PUBLIC_METRICS_KEY in scope and self._public_metrics is not None:
                 await self._public_metrics(scope, receive, send)
                 return
-            if self._is_vault_mode is not None and await self._is_vault_mode():
-                VAULT_MODE.set(True)
-                if _asks_for(_VAULT_MODE_HEADER, scope):
-                    send = partial(_announce, _VAULT_MODE_HEADER, send)
+            if _asks_for(_VAULT_MODE_HEADER, scope) and self._is_vault_mode is not None and await self._is_vault_mode():
+                send = partial(_announce, _VAULT_MODE_HEADER, send)
             if _asks_for(_STRICT_REQUESTS_HEADER, scope) and self._is_strict is not None and await self._is_strict():
                 send = partial(_announce, _STRICT_REQUESTS_HEADER, send)
             if settings.allowed_origins:

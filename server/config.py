@@ -347,8 +347,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     max_lease_ttl: str | int | float = "768h"  # the default for mounts; the leader's value applies
     default_lease_ttl: str | int | float = 0  # 0: the maximum
     insecure_settings: Literal["warn", "forbid"] = "warn"  # see common/insecure.py
-    vault_mode: bool = False  # for a new cluster; see core/vault_mode/
-    strict_rules: bool = False  # likewise
+    vault_mode: bool | None = None  # this and the next: for a new cluster; see `initial_mode` and `outbound_proxy`
+    strict_rules: bool | None = None
     strict_requests: bool = False  # for a new cluster; see core/strict_requests/
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
@@ -364,11 +364,20 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     aws: AwsConfig = AwsConfig()
 
 
+def initial_mode(config: NodeConfig) -> tuple[bool, bool]:
+    """Return whether a new cluster has Vault mode and `strict_rules`.
+
+    Both are on by default. Without the mode, `strict_rules` has no effect, so it is then on only if the file says so.
+    """
+    vault_mode = config.vault_mode is not False
+    return vault_mode, vault_mode if config.strict_rules is None else config.strict_rules
+
+
 def outbound_proxy(config: NodeConfig) -> Proxy | None:
     """Return the configured proxy, if any. Raises ValueError if the setting is invalid.
 
-    The file's `vault_mode` decides about the proxy variables, because auto-unseal needs the proxy before the stored
-    setting can be read.
+    The proxy variables apply only if the file itself has `vault_mode: true`, because they are often meant for other
+    programs. The stored setting cannot decide, because auto-unseal needs the proxy before it can be read.
     """
     if (settings := config.outbound_proxy) is not None:
         return Proxy(resolve(settings.url), settings.no_proxy)

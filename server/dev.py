@@ -96,8 +96,8 @@ class DevOptions:
     root_token_id: str = field(default="", repr=False)
     store_token: bool = False
     kv_v1: bool = False
-    vault_mode: bool = False
-    strict_rules: bool = False
+    vault_mode: bool | None = None
+    strict_rules: bool | None = None
     strict_requests: bool = False
     for_import: bool = False
     tls_only: bool = False

@@ -172,6 +172,10 @@ def dev(port: int | None, log_level: str, root_token_id: str, listen_address: st
     _run_dev(log, port=port, root_token_id=root_token_id, listen_address=listen_address)
 
 
+_ON_BY_DEFAULT: dict[str, Any] = {"type": bool, "is_flag": False, "flag_value": "true", "default": None}
+"""For `-flag` and `-flag=false`. An omitted flag leaves the choice to `initial_mode`."""
+
+
 def _vault_option(name: str, **settings: Any) -> Callable[[Any], Any]:
     """Declare an option of `vault server`, with one or two dashes."""
     return click.option(f"-{name}", f"--{name}", name.replace("-", "_"), **settings)
@@ -207,8 +211,10 @@ def _variables(name: str) -> list[str]:
 )
 @_vault_option("dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token.")
 @_vault_option("dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
-@_vault_option("dev-vault-mode", is_flag=True, help="With -dev: start in Vault mode, which is recommended.")
-@_vault_option("dev-strict-rules", is_flag=True, help="With -dev: keep the stricter policy rules in Vault mode.")
+@_vault_option("dev-vault-mode", **_ON_BY_DEFAULT, help="With -dev: =false turns Vault mode off.")
+@_vault_option(
+    "dev-strict-rules", **_ON_BY_DEFAULT, help="With -dev: =false selects Vault's rules for lists and templates."
+)
 @_vault_option("dev-strict-requests", is_flag=True, help="With -dev: reject what an empty variable may have widened.")
 @_vault_option("dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @_vault_option(
@@ -329,7 +335,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     from holdfast.server.telemetry.logging import configure
 
     if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):
-        warnings.append("HTTPS_PROXY is ignored: set outbound_proxy or vault_mode in the configuration file")
+        warnings.append("HTTPS_PROXY is ignored: to use a proxy, set outbound_proxy in the configuration file")
     try:
         proxy.export(outbound_proxy(config))
     except ValueError as error:  # a variable that is meant for other programs must not stop the node

@@ -216,7 +216,7 @@ def _drawn(ctx: HandlerContext) -> str:
 async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, field: str) -> Response:
     role = await require_role(ctx, view)
     owner = role.params if name.startswith("token_") else role
-    value = with_nulls(_role_response(ctx, role), owner, like_vault=ctx.vault_api)[name]
+    value = with_nulls(_role_response(ctx, role), owner, vault_api=ctx.vault_api)[name]
     return Response(data={name: value, field: value})
 
 

@@ -6,7 +6,6 @@ crls/, revoked/   CRLs (`crls.py`)
 """
 
 import contextlib
-import dataclasses
 import hashlib
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Annotated, Any
@@ -337,8 +336,6 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 class _CertRoles(Roles[Role]):
     def __init__(self) -> None:
         super().__init__(Role, {}, _check_role, path="certs", aliases={"token_ttl": "lease"})
-        lease = dataclasses.replace(self.fields["lease"], null_value=0)  # in Vault, an integer and not a duration
-        self.fields = {**self.fields, "lease": lease}
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
         data = await super().to_response(ctx, view, record)

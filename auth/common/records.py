@@ -169,7 +169,7 @@ class Records[T: msgspec.Struct](ABC):
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         record = await self.require(ctx, view)
-        return Response(data=with_nulls(await self.to_response(ctx, view, record), record, like_vault=ctx.vault_api))
+        return Response(data=with_nulls(await self.to_response(ctx, view, record), record, vault_api=ctx.vault_api))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = self.named(ctx)

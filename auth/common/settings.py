@@ -137,7 +137,7 @@ class Settings[T]:
             settings = self._vault_default()
         if settings is None:
             raise NotFound("the auth method is not configured")
-        data = with_nulls(self._show(settings), settings, like_vault=ctx.vault_api)
+        data = with_nulls(self._show(settings), settings, vault_api=ctx.vault_api)
         return Response(data=data, warnings=self._advice(settings))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:

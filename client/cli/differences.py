@@ -68,9 +68,9 @@ class Difference(enum.Enum):
     )
     REQUESTS = Behaviors(
         "requests",
-        "uses Vault's HTTP API, with its defaults, its rights and all of Vault mode. It waits 60 seconds for a"
+        "uses Vault's HTTP API, with Vault's defaults and responses. It waits 60 seconds for a"
         " response, retries twice, and does not fail over",
-        "uses gRPC, to which only part of Vault mode applies. It retries writes safely, and fails over",
+        "uses gRPC, which has its own defaults and responses. It retries writes safely, and fails over",
     )
     OUTPUT = Behaviors(
         "standard output",
@@ -136,7 +136,9 @@ class Difference(enum.Enum):
     )
     SNAPSHOT_FILE = Behaviors("`snapshot save`", "replaces an existing file", "needs `-force` for that")
     MONITOR = Behaviors("`monitor`", "exits with 1 after an error", "exits with 2", Scope.ALL_COMMANDS)
-    DEV_SERVER = Behaviors("`server -dev`", "behaves as Vault", "needs `-dev-vault-mode` for that")
+    DEV_SERVER = Behaviors(
+        "`server -dev`", "has Vault's rules for lists and templates", "needs `-dev-strict-rules=false` for that"
+    )
 
     MISSING_COMMANDS = Behaviors(
         "other commands",

@@ -4,7 +4,7 @@
     payload  = set id (4 bytes) threshold (1) y (32) x (1) checksum (4), 42 bytes, so that base64 needs no padding
     checksum = the first 4 bytes of SHA-256("holdfast/seal/share/1" and the payload before it)
 
-In Vault mode, Vault's API returns the bare payload in hexadecimal and in standard base64. `decode` accepts both.
+Vault's API returns the bare payload in hexadecimal and in standard base64. `decode` accepts both.
 
 The prefix carries the format version. The checksum detects a mistyped share, and the set id a share of another set (an
 older one, or another cluster's), both before the threshold is reached. Neither proves that a share is genuine: only the

@@ -13,10 +13,8 @@ from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.provisional import find_entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountConfig, mount_table
-from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Response
-from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unimplemented
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
@@ -40,9 +38,7 @@ class SystemView:
 
     async def default_ttl(self, _: object) -> pb.BackendNumber:
         """Return the default TTL of the mount's leases."""
-        vault_mode = await is_vault_mode(await self.storage.transaction())
-        system_s = system_default_ttl_s(self.default_ttl_s, self.longest_ttl_s, vault_mode=vault_mode)
-        ttl_s = (await self._config()).default_lease_ttl_s or system_s or self.longest_ttl_s
+        ttl_s = (await self._config()).default_lease_ttl_s or self.default_ttl_s or self.longest_ttl_s
         return pb.BackendNumber(number=ttl_s * SECOND)
 
     async def max_ttl(self, _: object) -> pb.BackendNumber:

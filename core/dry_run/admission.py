@@ -140,7 +140,7 @@ class DryRunAdmission(Admission):
             operations = {request.operation: dataclasses.replace(spec, fields={**spec.fields, **optional})}
             path_spec = dataclasses.replace(found.spec, operations={**found.spec.operations, **operations})
             found = msgspec.structs.replace(found, spec=path_spec)
-        return self.router.resolve(found, msgspec.structs.replace(request, data=data), vault_mode=target.vault_mode)
+        return self.router.resolve(found, msgspec.structs.replace(request, data=data))
 
     async def _effective_operation(self, txn: Transaction, route: Route, context: HandlerContext) -> Operation:
         trial = self._dry_run.trial

@@ -14,7 +14,7 @@ group-alias/<id>                     the ID of the alias's group
 group-alias-of/<accessor>/<hash>     the ID of the alias's group
 imported-mount/<accessor>            empty; the mount has entries in one of the next two indexes
 imported-entity/<accessor>/<hash>    the name of an entity alias from Vault, below the hash of its lower-case form
-imported-group/<accessor>/<hash>     the same for a group alias, also for an LDAP group's that was written in Vault mode
+imported-group/<accessor>/<hash>     the same for a group alias, also for an LDAP group's that a client wrote
 member/<group>/<entity>              empty; only for listing members, since the entity record is authoritative
 mfa                                  MFA methods and login enforcements (`mfa/settings.py`)
 factor/<entity>/<method>             an entity's MFA secret (`mfa/factors.py`)

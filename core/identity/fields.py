@@ -99,12 +99,12 @@ def metadata_attributes(written: dict[str, str] | None) -> dict[str, Any]:
 
 def metadata_as_written(ctx: HandlerContext, owner: Entity | Group) -> dict[str, str] | None:
     """Return the metadata of an entity or a group, or None if it has none."""
-    return owner.metadata or ({} if owner.metadata_cleared and ctx.like_vault else None)
+    return owner.metadata or ({} if owner.metadata_cleared and ctx.vault_api else None)
 
 
 def null_until_written(ctx: HandlerContext, value: Collection[str], *, written: bool) -> Collection[str] | None:
-    """Return a list or a map for a response. In Vault mode, an empty one that no client has written is null."""
-    return value if value or written or not ctx.like_vault else None
+    """Return a list or a map for a response. On Vault's API, an empty one that no client has written is null."""
+    return value if value or written or not ctx.vault_api else None
 
 
 def policy_attributes(written: Sequence[str] | None) -> dict[str, tuple[str, ...]]:

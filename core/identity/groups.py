@@ -333,7 +333,7 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     alias = msgspec.structs.replace(
         alias, name=name or alias.name, mount_accessor=accessor or alias.mount_accessor, updated=ctx.now
     )
-    if ctx.vault_mode and _is_directory_group(table, alias):
+    if _is_directory_group(table, alias):
         groups.ignore_case_of("group", alias)
     if ctx.like_vault and target.alias is not None and msgspec.structs.replace(target.alias, updated=ctx.now) == alias:
         return Response()

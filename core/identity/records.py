@@ -45,7 +45,7 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     metadata: dict[str, str] = {}
     custom_metadata: dict[str, str] = {}
     custom_metadata_written: bool = False
-    """Whether a client created the alias or changed `custom_metadata`. Otherwise Vault mode returns null for none."""
+    """Whether a client created the alias or changed `custom_metadata`. Otherwise Vault's API returns null for none."""
     site: str | msgspec.UnsetType = msgspec.UNSET
     """The ID of the cluster that created the alias, if its mount has `local_aliases` (`sites.py`)."""
     claimed_name: str | msgspec.UnsetType = msgspec.UNSET
@@ -131,7 +131,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the client wrote empty metadata, which a read returns as an empty object instead of null."""
     policies_written: bool = False
     entities_written: bool = False
-    """Whether a client wrote `policies`, and `member_entity_ids`. Otherwise Vault mode returns null for none."""
+    """Whether a client wrote `policies`, and `member_entity_ids`. Otherwise Vault's API returns null for none."""
     modify_index: int = 1
     """The number of writes to the group and its alias. Logins that join or leave the group do not count."""
     settings_revision: int | msgspec.UnsetType = msgspec.UNSET

@@ -99,7 +99,7 @@ class ImportEngine:
                 )
             dropping = (await mount_table(txn, ROOT)).dropping
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable({}, dropping).encode())  # removes the unused secret/
-            store_vault_mode(txn, enabled=True, strict_rules=bool(ctx.data["strict_rules"]), omits_unset=True)
+            store_vault_mode(txn, enabled=True, strict_rules=bool(ctx.data["strict_rules"]))
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)
         if state.phase is not Phase.IMPORTING:

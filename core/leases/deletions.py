@@ -228,7 +228,6 @@ async def _finish(
             name=deletion.name,
             obligation=obligation,
             now=ctx.now,
-            vault_mode=ctx.vault_mode,
             removed_mount=queue.full_path,
         )
         async with asyncio.timeout(timeout_s):

@@ -27,7 +27,6 @@ from holdfast.core.plugin.leasing import (
 from holdfast.core.plugin.removals import RemovalWaits
 from holdfast.core.plugin_host.permit import current_permit
 from holdfast.core.policy.passwords import generate_password
-from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import (
     Cancelled,
     Fatal,
@@ -120,8 +119,7 @@ class LeaseHooks:
         if self._engine(entry).deferrable_folder:  # the engine must see what the request stored
             await deferred_writes.apply(txn, entry.mount, entry.ref)
         if revoke is not None:
-            context = replace(self._context(txn, entry, now, 0), vault_mode=await is_vault_mode(txn))
-            await self._call(revoke, context, txn, entry)
+            await self._call(revoke, self._context(txn, entry, now, 0), txn, entry)
 
     async def renew(
         self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int, compute: Compute = inline
@@ -130,9 +128,7 @@ class LeaseHooks:
         renew = self._engine(entry).renew
         if renew is None:
             return None
-        context = replace(
-            self._context(txn, entry, now, increment_s), vault_mode=await is_vault_mode(txn), compute=compute
-        )
+        context = replace(self._context(txn, entry, now, increment_s), compute=compute)
         terms = await self._call(renew, context, txn, entry, (RenewalRejected, NotLeader), is_revocation=False)
         if terms is not None and not isinstance(terms, NewLease):
             raise EngineFailed("TypeError")

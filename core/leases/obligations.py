@@ -60,7 +60,6 @@ async def _fulfill(plugins: Mapping[str, Removals], context: LeaseContext, view:
         name=kept.name,
         obligation=await find_obligation(view, kept.name) or kept.obligation,
         now=context.now,
-        vault_mode=context.vault_mode,
         removed_mount=kept.mount_path,
     )
     error = await removals.attempt(removal, view)

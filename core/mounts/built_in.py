@@ -76,6 +76,7 @@ async def with_token_tuning(ctx: HandlerContext, view: StorageView) -> HandlerCo
     return msgspec.structs.replace(
         ctx,
         default_ttl_s=tuning.default_ttl_s or ctx.default_ttl_s,
+        token_ttl_s=tuning.default_ttl_s or ctx.token_ttl_s,
         longest_ttl_s=tuning.max_ttl_s or ctx.longest_ttl_s,
     )
 

@@ -54,7 +54,6 @@ class Mounted:
     type: str
     specs: Sequence[PathSpec]
     presentation: EnginePresentation = _UNDECLARED
-    vault_mode: bool = False
 
 
 def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
@@ -180,7 +179,7 @@ def _operation(
         result["security"] = []
     if operation.writes and operation is not Operation.DELETE:
         result["x-holdfast-partial-update"] = operation is Operation.PATCH or _is_partial_update(declared)
-        if mount.vault_mode and declared.presentation.vault_resets and operation is not Operation.PATCH:
+        if declared.presentation.vault_resets and operation is not Operation.PATCH:
             result["x-holdfast-resets"] = list(declared.presentation.vault_resets)
         schema = schema_of(declared.fields, free_form=declared.free_form)
         if schema["properties"] or declared.free_form:

@@ -1,8 +1,8 @@
 """The forms of an HTTP request that Vault does not serve like the plain one: HEAD, and a path that ends in a slash.
 
 The gateway names the form in `Request.needs`, which is part of the key of every cached decision. Routing rejects such a
-request in Vault mode, and admission chooses between that error and a denial. A write or a DELETE with a trailing slash
-therefore leaves the secret that has the folder's name.
+request, and admission chooses between that error and a denial. A write or a DELETE with a trailing slash therefore
+leaves the secret that has the folder's name.
 """
 
 from typing import TYPE_CHECKING
@@ -58,7 +58,7 @@ def names_folder(form: str, found: MatchedPath) -> bool:
 
 
 def check(form: str, operation: Operation, found: MatchedPath) -> None:
-    """Raise InvalidArgument, NotFound or Unimplemented if Vault mode does not serve a request in this form."""
+    """Raise InvalidArgument, NotFound or Unimplemented if a request is not served in this form."""
     if form == FOLDER_WRITE:
         check_folder_write(found.endpoint.mount, found.mount)
     if names_folder(form, found):

@@ -190,11 +190,10 @@ class Router:
         """
         return self.resolve(self.find(table, request.path, request.operation, scope), request)
 
-    def resolve(self, found: MatchedPath, request: Request, *, vault_mode: bool = False) -> Route:
+    def resolve(self, found: MatchedPath, request: Request) -> Route:
         """Select the operation of a matched path and parse its parameters. Raises the same errors as `route`."""
         if request.needs in read_forms.FORMS:
-            if vault_mode:
-                read_forms.check(request.needs, request.operation, found)
+            read_forms.check(request.needs, request.operation, found)
         elif request.needs and request.needs != found.spec.serves:
             raise FailedPrecondition(
                 f"this call is for {request.needs}, which the mount does not provide: use the generic API"
@@ -205,7 +204,7 @@ class Router:
         declared = operation.fields
         if request.operation is Operation.PATCH:
             request = msgspec.structs.replace(request, data=mark_cleared_maps(request.data, declared))
-        if vault_mode and request.vault_api:
+        if request.vault_api:
             declared = operation.vault_fields or declared
             request = _with_nulls_replaced(request, declared, found)
         data, ignored = parse_parameters(request, declared, found.endpoint, free_form=operation.free_form)
@@ -336,7 +335,7 @@ def parse_parameters(
 
 
 def _with_nulls_replaced(request: Request, declared: Mapping[str, Field], found: MatchedPath) -> Request:
-    """Return a write as Vault reads it. Raises InvalidArgument if a parameter must not be null."""
+    """Return a write with its nulls replaced. Raises InvalidArgument if a parameter must not be null."""
     if not (request.operation in _FALLBACK and None in request.data.values()):
         return request
     data = nulls_as_empty(request.data, declared, clears=found.spec.null_clears, captures=found.fields)

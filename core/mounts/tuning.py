@@ -121,9 +121,7 @@ CONFIG: Mapping[str, Field] = {
     "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None, if_empty=IfEmpty.NOTHING),
     "force_no_cache": Boolean(f"{NO_EFFECT} Cached reads are never stale.", default=None),
     "identity_token_key": Text(NO_EFFECT, default=None),
-    "trim_request_trailing_slashes": Boolean(
-        "In Vault mode, accept KV writes to a path that ends in a slash.", default=None
-    ),
+    "trim_request_trailing_slashes": Boolean("Accept KV writes to a path that ends in a slash.", default=None),
 }
 
 WITHOUT_EFFECT = (
@@ -180,19 +178,20 @@ def _apply_lockout(before: LockoutConfig | None, data: Mapping[str, Any]) -> Loc
     return msgspec.structs.replace(before or defaults, **changes, unset=names)
 
 
-def to_response(config: MountConfig, *, like_vault: bool = False) -> dict[str, Any]:
+def to_response(config: MountConfig, *, vault_api: bool = False) -> dict[str, Any]:
     """Return the settings as `sys/mounts` reports them. A TTL of 0 means the system default."""
     settings: dict[str, Any] = {
         "default_lease_ttl": config.default_lease_ttl_s,
         "max_lease_ttl": config.max_lease_ttl_s,
         "force_no_cache": config.force_no_cache,
-        "listing_visibility": config.listing_visibility,
     }
+    if config.listing_visibility or not vault_api:  # Vault's typed clients expect an enumeration
+        settings["listing_visibility"] = config.listing_visibility
     for name in _LISTS:
         if keys := getattr(config, name):
             settings[name] = list(keys)
     if config.user_lockout is not None:
-        unset: dict[str, Any] = dict.fromkeys(config.user_lockout.unset if like_vault else (), 0)
+        unset: dict[str, Any] = dict.fromkeys(config.user_lockout.unset if vault_api else (), 0)
         settings["user_lockout_config"] = _lockout_response(msgspec.structs.replace(config.user_lockout, **unset))
     return settings | {name: value for name in _REPORTED_IF_SET if (value := getattr(config, name))}
 
@@ -200,10 +199,10 @@ def to_response(config: MountConfig, *, like_vault: bool = False) -> dict[str, A
 def effective_settings(config: MountConfig, ctx: HandlerContext) -> dict[str, Any]:
     """Return the settings as `tune` reports them, with the system's TTLs where the mount has none."""
     longest_s, default_s = config.max_lease_ttl_s or ctx.longest_ttl_s, ctx.default_ttl_s or ctx.longest_ttl_s
-    settings = to_response(config, like_vault=ctx.like_vault)
+    settings = to_response(config, vault_api=ctx.vault_api)
     settings |= settings.pop("user_lockout_config", {})  # as in Vault, they are not nested here
     return settings | {
-        "default_lease_ttl": config.default_lease_ttl_s or (default_s if ctx.like_vault else min(default_s, longest_s)),
+        "default_lease_ttl": config.default_lease_ttl_s or (default_s if ctx.vault_api else min(default_s, longest_s)),
         "max_lease_ttl": longest_s,
     }
 

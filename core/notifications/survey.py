@@ -20,10 +20,8 @@ from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.review import review_owners
 from holdfast.core.notifications.rights import OwnerRights
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason
-from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.plugin.names import paced
 from holdfast.core.scheduling.throttle import throttle
-from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
 
@@ -102,7 +100,6 @@ class Survey:
         for scan in (*self.checks.cluster_scans(txn, now), *await fallback_scans(txn, now, reports)):
             yield scan
         default_s, longest_s = self.rights.requests.admission.contexts.ttls_s
-        default_s = system_default_ttl_s(default_s, longest_s, vault_mode=await is_vault_mode(txn))
         system = AttentionContext(now, default_s or longest_s, longest_s)
         async for scope in paced((await stored_namespaces(txn)).scopes()):
             if not (within := [one for one in subscriptions if may_select_below(one, scope.path)]):

@@ -405,7 +405,7 @@ class Admission:
     def _routed(self, target: Target) -> Route:
         if isinstance(target.match, HoldfastError):
             raise target.match
-        return self.router.resolve(target.match, target.call.request, vault_mode=target.vault_mode)
+        return self.router.resolve(target.match, target.call.request)
 
     def context_of(
         self, routed: RoutedRequest, auth_mounts: Container[str] = (), now: datetime | None = None
@@ -483,11 +483,11 @@ class Admission:
         request = target.call.request
         operation = target.call.request.operation
         sudo = False
-        if target.vault_mode and request.needs == read_forms.HEAD and tokens.ROOT_POLICY not in token.policies:
+        if request.needs == read_forms.HEAD and tokens.ROOT_POLICY not in token.policies:
             raise PermissionDenied("permission denied: no capability allows a HEAD request: use GET")
+        if isinstance(found, MatchedPath) and read_forms.names_folder(request.needs, found):
+            return self._access(target, operation, f"{target.namespace_path.path}/")
         if target.vault_mode and isinstance(found, MatchedPath) and (spec := operation_spec(found, operation)):
-            if read_forms.names_folder(request.needs, found):
-                return self._access(target, operation, f"{target.namespace_path.path}/")
             route = found.route(spec, {})
             sudo = found.spec.sudo
             if not found.spec.own:
@@ -619,7 +619,7 @@ class Admission:
         self.decision_cache.on_authorized(token, self.runtime.now())
         if target.is_guarded:
             await self._check_network(target, place.path, found)
-        route = self.router.resolve(found, request, vault_mode=target.vault_mode)
+        route = self.router.resolve(found, request)
         special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless or route.spec.imports
         if special or route.is_binary or (operation.writes and not route.spec.reads):
             raise FailedPrecondition(

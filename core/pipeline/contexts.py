@@ -19,7 +19,7 @@ from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.pipeline.key_versions import find_key_version
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.helpers.times import LONGEST_TTL_S, system_default_ttl_s
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.plugin.internal.context import nobody
 from holdfast.core.plugin.internal.contract import Subrequest
 from holdfast.core.policy.passwords import generate_password
@@ -91,7 +91,8 @@ class Contexts:
             elsewhere=subrequest,
             make_password=partial(generate_password, target.txn, scope, random_bytes),
             longest_ttl_s=self.longest_ttl_s,
-            default_ttl_s=system_default_ttl_s(self.default_ttl_s, self.longest_ttl_s, vault_mode=target.vault_mode),
+            default_ttl_s=self.default_ttl_s or self.longest_ttl_s,
+            token_ttl_s=self.default_ttl_s or min(self.longest_ttl_s, LONGEST_TTL_S),
             api_url=self._receiver_url(request.forwarded_by) if route.mount_path == IDENTITY_PATH else self.api_url,
             mount_ttl_s=(mount.config.default_lease_ttl_s if mount else 0) or self.default_ttl_s,
             mount_max_ttl_s=mount.config.max_lease_ttl_s if mount else 0,

@@ -259,7 +259,7 @@ class Postprocessor:
             random_bytes=random_bytes,
             batch=self.batch,
             system_s=context.longest_ttl_s,
-            default_s=context.default_ttl_s,
+            default_s=context.token_ttl_s,
             unstored_identity=unstored,
         )
         return msgspec.structs.replace(

@@ -194,9 +194,9 @@ def response(record: msgspec.Struct) -> dict[str, Any]:
     return data
 
 
-def with_nulls(data: dict[str, Any], record: object, *, like_vault: bool) -> dict[str, Any]:
-    """Return a record's response. like_vault: its `NULL_UNTIL_WRITTEN` attributes are null if they were never set."""
-    if not (like_vault and isinstance(record, msgspec.Struct) and hasattr(record, "written")):
+def with_nulls(data: dict[str, Any], record: object, *, vault_api: bool) -> dict[str, Any]:
+    """Return a record's response. vault_api: its `NULL_UNTIL_WRITTEN` attributes are null if they were never set."""
+    if not (vault_api and isinstance(record, msgspec.Struct) and hasattr(record, "written")):
         return data
     written = {spelling.parameter for spelling in record.written}
     unset = (name for name in _null_until_written(type(record)) if name not in written and data.get(name) in ([], {}))

@@ -2,7 +2,7 @@
 
 A `Field` converts a request value for the handler as leniently as Vault does: the CLI sends everything as a string,
 hvac and Kubernetes operators send "" for unset values, and HCL encodes a map as a list of maps. null is the same as an
-omitted parameter, which gets the field's `default`; for Vault mode, see `nulls_as_empty`. Every error is an
+omitted parameter, which gets the field's `default`; for Vault's API, see `nulls_as_empty`. Every error is an
 InvalidArgument that names the declared parameter and never includes the value.
 """
 
@@ -106,7 +106,7 @@ class Field(ABC):
     instead_of: str = ""
     hints: FormHints | None = None
     null_value: Any = EMPTY
-    """What null stands for in Vault mode. None: an omitted parameter. `EMPTY` needs `PathSpec.null_clears`."""
+    """What null stands for on Vault's API. None: an omitted parameter. `EMPTY`: see `nulls_as_empty`."""
     label: str = ""
     """The label in a form, if the one that `labels.label_of` derives from the name is not clear."""
     value_format: Format | None = None
@@ -485,14 +485,15 @@ def parse(
 
 
 def nulls_as_empty(
-    data: Mapping[str, Any], declared: Mapping[str, Field], *, clears: bool = True, captures: Container[str] = ()
+    data: Mapping[str, Any], declared: Mapping[str, Field], *, clears: bool, captures: Container[str]
 ) -> dict[str, Any]:
-    """Replace each null with its parameter's `null_value`. Raises InvalidArgument for `NotNull`.
+    """Replace each null that does not count as an omitted parameter. Raises InvalidArgument.
 
     Vault reads null as the zero value of the parameter's type. In an action, that mostly has the effect of omitting
-    the parameter, so only the exceptions declare a `null_value`.
+    the parameter, so only the exceptions declare a `null_value`. In a stored object, a zero value can lift a
+    restriction, so null clears only what restricts nothing.
 
-    clears: also replace the nulls of the parameters that declare none. captures: the names of the path's captures.
+    clears: the request writes a stored object. captures: the names of the path's captures.
     """
     result = dict(data)
     for name, value in data.items():
@@ -501,9 +502,25 @@ def nulls_as_empty(
         if isinstance(spec.null_value, NotNull):
             if spec.null_value.unless_captured not in captures:
                 raise not_null(name)
-        elif not spec.required and (clears or spec.null_value is not EMPTY):
+        elif spec.required:
+            continue
+        elif spec.null_value is not EMPTY or (clears and _restricts_nothing(name, spec)):
             result[name] = _null_value(spec)
+        elif clears and _is_true_by_default(spec):  # either reading may allow more than the client intends
+            raise not_null(name)
     return result
+
+
+_CONTENT = frozenset({"custom_metadata", "data", "description", "metadata", "options"})
+"""The parameters that describe an object or hold a secret, in every engine that has them."""
+
+
+def _restricts_nothing(name: str, spec: Field) -> bool:
+    return name in _CONTENT or (isinstance(spec, Texts) and spec.if_empty is IfEmpty.NOTHING)
+
+
+def _is_true_by_default(spec: Field) -> bool:
+    return (spec.default if spec.hints is None else spec.hints.initial) is True
 
 
 def not_null(name: str) -> InvalidArgument:

@@ -90,7 +90,7 @@ class Folder[R: Record]:
         """Read a record, in the format of `to_response`."""
         record = await self.existing(ctx, view)
         data = self.to_response(ctx.fields[self._capture], record)
-        return Response(data=with_nulls(data, record, like_vault=ctx.like_vault))
+        return Response(data=with_nulls(data, record, vault_api=ctx.vault_api))
 
     def to_response(self, name: str, record: R) -> dict[str, Any]:  # noqa: ARG002
         """Return the response data for a record: by default, all its fields."""

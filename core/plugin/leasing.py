@@ -52,8 +52,6 @@ class LeaseContext:
     expires_at: datetime | None = None
     path: str = field(default="", repr=False)
     make_password: MakePassword = no_password
-    vault_mode: bool = False
-    """For `renew` and `revoke`, whether the cluster is in Vault mode."""
     ttl_s: int = 0
     """The lease's current TTL in seconds."""
     mount_uuid: str = ""

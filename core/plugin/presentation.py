@@ -92,7 +92,7 @@ class Presentation:
     has_form: bool = True
     """False if the request needs its own client, because it is signed, binary or streamed."""
     vault_resets: tuple[str, ...] = ()
-    """The parameters that a partial update resets in Vault mode if it omits them, so that a form sends them again."""
+    """The parameters that a partial update resets on Vault's API if it omits them, so that a form sends them again."""
 
 
 CREATES_ONLY = Presentation(edits=False)

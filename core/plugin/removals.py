@@ -59,7 +59,6 @@ class Removal:
     name: str
     obligation: Obligation
     now: datetime
-    vault_mode: bool
     removed_mount: str = ""
     """The mount's full path if it is being removed, or is gone. The attempt may then be early."""
     was_found: bool = False
@@ -129,7 +128,7 @@ class Removals:
         obligation = await self.store.load(view, name)
         if obligation is None:
             return
-        removal = Removal(name=name, obligation=obligation, now=context.now, vault_mode=context.vault_mode)
+        removal = Removal(name=name, obligation=obligation, now=context.now)
         error = await self.attempt(removal, view)
         if error is None or isinstance(error, RemovalWaits):
             return

@@ -16,7 +16,7 @@ from holdfast.core.plugin import HandlerContext, IfEmpty, Operation, OperationSp
 from holdfast.core.plugin.declared import no_effect
 from holdfast.core.plugin.fields import Boolean, Duration, Field, FormHints, Integer, Text
 from holdfast.core.plugin.forms import PathPattern, PathPatterns
-from holdfast.core.plugin.presentation import EnginePresentation, Presentation, unmasked
+from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import QUOTAS_NAME, rules_path
 from holdfast.core.quotas.rules import RULES_MAX, Config, LeaseCount, Quotas, RateLimit, Rule
@@ -55,6 +55,8 @@ _IGNORED = FormHints(initial=None, required_to_create=False, has_effect=False)
 _TARGET: Mapping[str, Field] = {
     "path": PathPattern(
         'Mount, namespace or path that the quota applies to, optionally ending in "*". Empty for everything.'
+        " Unchanged if omitted.",
+        default=None,
     ),
     "role": Text("Apply the quota only to logins with this role, on the auth method at `path`."),
     "name": Text("Name of the quota. Accepted for compatibility; the name in the path is used.", hints=_IGNORED),
@@ -77,7 +79,9 @@ _RATE: Mapping[str, Field] = {
 }
 
 _COUNT: Mapping[str, Field] = {
-    "path": PathPattern("Mount, namespace or path that the quota applies to. Empty for everything."),
+    "path": PathPattern(
+        "Mount, namespace or path that the quota applies to. Empty for everything. Unchanged if omitted.", default=None
+    ),
     "max_leases": Integer("Maximum number of concurrent leases.", minimum=1, required=True),
     "name": _TARGET["name"],
     "type": _TARGET["type"],
@@ -138,12 +142,7 @@ class QuotasEngine:
                 "config",
                 {
                     Operation.READ: OperationSpec(_read_config, "Read the rate limit configuration."),
-                    Operation.UPDATE: OperationSpec(
-                        _write_config,
-                        "Update the rate limit configuration.",
-                        _CONFIG,
-                        presentation=Presentation(vault_resets=tuple(_CONFIG)),
-                    ),
+                    Operation.UPDATE: OperationSpec(_write_config, "Update the rate limit configuration.", _CONFIG),
                 },
                 "The settings shared by all rate limit quotas of the namespace.",
                 null_clears=True,
@@ -200,16 +199,17 @@ def _paths(
 
 
 async def _write_rate(ctx: HandlerContext, view: StorageView) -> Response:
-    interval_s, path = ctx.data["interval"] or 1, ctx.data["path"]
-    quotas, role = await _quotas(ctx, view), ctx.data["role"]
-    if ctx.like_vault and (before := quotas.rate_limits.get(ctx.fields["name"])) is not None:
+    quotas = await _quotas(ctx, view)
+    before = quotas.rate_limits.get(ctx.fields["name"])
+    path, role = _path_of(ctx, before), ctx.data["role"]
+    if before is not None and (ctx.vault_api or ctx.data["path"] is None):
         is_same_path = before.path.removesuffix("/") == path.removesuffix("/")
         role = role or (before.role if is_same_path else "")
     limit = RateLimit(
-        path=await _spell_as_vault(ctx, view, path) if ctx.like_vault and path else path,
+        path=await _spell_as_vault(ctx, view, path) if ctx.vault_api and path else path,
         role=role,
         rate=ctx.data["rate"],
-        interval_s=interval_s,
+        interval_s=ctx.data["interval"] or 1,
         block_interval_s=ctx.data["block_interval"],
         group_by=ctx.data["group_by"] or "ip",
         inheritable=ctx.data["inheritable"],
@@ -217,6 +217,14 @@ async def _write_rate(ctx: HandlerContext, view: StorageView) -> Response:
     quotas = msgspec.structs.replace(quotas, rate_limits=with_quota(quotas.rate_limits, ctx.fields["name"], limit))
     view.put(rules_path(ctx.scope), quotas.encode())
     return Response()
+
+
+def _path_of(ctx: HandlerContext, before: Rule | None) -> str:
+    """Return the path of a written quota. An omitted one is kept, so that changing a limit makes no quota global."""
+    path: str | None = ctx.data["path"]
+    if path is None:
+        return "" if before is None else before.path
+    return path
 
 
 async def _spell_as_vault(ctx: HandlerContext, view: StorageView, path: str) -> str:
@@ -233,7 +241,8 @@ async def _spell_as_vault(ctx: HandlerContext, view: StorageView, path: str) -> 
 
 
 async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
-    path, max_leases = ctx.data["path"], ctx.data["max_leases"]
+    quotas = await _quotas(ctx, view)
+    path, max_leases = _path_of(ctx, quotas.lease_counts.get(ctx.fields["name"])), ctx.data["max_leases"]
     if path.endswith("*") or path.count("/") > SEGMENTS_MAX:
         raise InvalidArgument(
             f'the path of a lease count quota must have at most {SEGMENTS_MAX} whole segments and no "*"', field="path"
@@ -242,7 +251,6 @@ async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(
             "tokens have no leases: limit the rate of logins with sys/quotas/rate-limit instead", field="path"
         )
-    quotas = await _quotas(ctx, view)
     counts = with_quota(quotas.lease_counts, ctx.fields["name"], LeaseCount(path=path, max_leases=max_leases))
     view.put(rules_path(ctx.scope), msgspec.structs.replace(quotas, lease_counts=counts).encode())
     return Response()
@@ -262,7 +270,7 @@ def with_quota[R: Rule](quotas: Mapping[str, R], name: str, quota: R) -> dict[st
 
 async def _read_config(ctx: HandlerContext, view: StorageView) -> Response:
     config = (await _quotas(ctx, view)).config
-    exempt_paths = _VAULT_EXEMPT_PATHS if ctx.like_vault and config == Config() else config.exempt_paths
+    exempt_paths = _VAULT_EXEMPT_PATHS if ctx.vault_api and config == Config() else config.exempt_paths
     return Response(
         data={
             "rate_limit_exempt_paths": list(exempt_paths),
@@ -282,7 +290,7 @@ async def _write_config(ctx: HandlerContext, view: StorageView) -> Response:
     quotas = await _quotas(ctx, view)
     attributes = zip(("exempt_paths", "audit", "headers", "absolute_exempt_paths"), _CONFIG, strict=True)
     changes = {attribute: ctx.data[name] for attribute, name in attributes if ctx.data[name] is not None}
-    config = msgspec.structs.replace(Config() if ctx.like_vault else quotas.config, written=True, **changes)
+    config = msgspec.structs.replace(quotas.config, written=True, **changes)
     view.put(rules_path(ctx.scope), msgspec.structs.replace(quotas, config=config).encode())
     return Response()
 

@@ -90,7 +90,7 @@ class BatchReader:
                 name = route.folder + split(request.path, _READ)[-1]
                 if request.data:
                     request_data.check(request)
-                    resolved = self.router.resolve(decision.match, request, vault_mode=decision.vault_mode)
+                    resolved = self.router.resolve(decision.match, request)
                     if resolved.ignored:
                         continue  # the response needs a warning
                     parameters = resolved.data

@@ -20,7 +20,6 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.strict_requests.spellings import Doubt, find_doubt, may_be_doubtful
 from holdfast.core.strict_requests.state import is_strict
-from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, Unimplemented
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
@@ -85,10 +84,9 @@ async def _examine(router: Router, txn: Transaction, request: Request) -> Doubt 
     """Return a request's doubtful spelling. An invalid request has none: it fails anyway."""
     place = (await stored_namespaces(txn)).locate_request(request)
     table = await mount_table(txn, place.scope)
-    vault_mode = router.action(request) is None and await is_vault_mode(txn)  # a node operation ignores the mode
     try:
         found = router.find(table, place.path, request.operation, place.scope)
-        data = router.resolve(found, request, vault_mode=vault_mode).data
+        data = router.resolve(found, request).data
     except InvalidArgument, NotFound, Unimplemented:
         return None
     return find_doubt(request, found, data, _find_narrower(router, table, place, found, request.operation))

@@ -29,9 +29,9 @@ def translate_kv_alias(mount: Mapping[str, Any]) -> dict[str, Any]:
     return {**mount, "options": {**options, "version": options.get("version") or "1"}}
 
 
-def vault_options(mount: Mount, *, vault_mode: bool) -> dict[str, str]:
+def vault_options(mount: Mount) -> dict[str, str]:
     """Return a mount's options for Vault's clients. Vault does not report a KV version that was never given."""
-    is_implied = mount.alias == "generic" or (vault_mode and mount.implied_version)
+    is_implied = mount.alias == "generic" or mount.implied_version
     if is_implied and mount.options.get("version") == "1":
         return {name: value for name, value in mount.options.items() if name != "version"}
     return mount.options

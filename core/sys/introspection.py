@@ -26,7 +26,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import presentation_of
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.store import StoredPolicies
-from holdfast.core.sys.mounts import describe_mount, omit_unset
+from holdfast.core.sys.mounts import describe_mount
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
@@ -163,7 +163,6 @@ class Introspection:
                 mount.engine.type,
                 specs_in_vault_mode(mount, entries.get(mount.path)) if ctx.vault_mode else mount.specs,
                 presentation_of(mount.engine),
-                ctx.vault_mode,
             )
             for mount in seen
             if mount.path not in omitted
@@ -195,7 +194,6 @@ class Introspection:
             if mount.kind in by_kind or (entry is not None and ctx.vault_api):
                 assert entry is not None
                 by_kind[entry.kind][mount.path.removeprefix("auth/")] = _to_response(ctx, mount, entry)
-        await omit_unset(ctx, view, [*by_kind["secret"].values(), *by_kind["auth"].values()])
         return Response(data=by_kind)
 
     async def _list_namespaces(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -224,11 +222,10 @@ class Introspection:
     async def _mount_of(self, ctx: HandlerContext, view: StorageView) -> Response:
         scope, mount, _ = await self._resolve(ctx, view)
         path = scope.path.removeprefix(ctx.scope.path) + mount.path
-        path = path.removeprefix("auth/") if ctx.like_vault else path
+        path = path.removeprefix("auth/") if ctx.vault_api else path
         limited = bool(ctx.caller.token.num_uses)  # lets shell completion avoid consuming uses
         entry = (await _table_entries(view, scope)).get(mount.path)
         described = _to_response(ctx, mount, entry)
-        await omit_unset(ctx, view, [described])
         return Response(data={"path": path, **described, "token_uses_limited": limited})
 
     async def _resolve(self, ctx: HandlerContext, view: StorageView) -> tuple[Scope, MountedEngine, str]:
@@ -300,7 +297,7 @@ async def _table_entries(view: StorageView, scope: Scope) -> Mapping[str, Mount]
 def _to_response(ctx: HandlerContext, mount: MountedEngine, entry: Mount | None) -> dict[str, Any]:
     """Describe a mount. Its accessor and settings are included for Vault's clients."""
     if entry is not None and ctx.vault_api:
-        described = describe_mount(entry, vault_api=True, vault_mode=ctx.vault_mode)
+        described = describe_mount(entry, vault_api=True)
         effective = effective_settings(entry.config, ctx)
         described["config"] |= {name: effective[name] for name in ("default_lease_ttl", "max_lease_ttl")}
     else:
@@ -321,5 +318,5 @@ async def _list_login_methods(ctx: HandlerContext, view: StorageView) -> Respons
 
 def _summary(ctx: HandlerContext, entry: Mount) -> dict[str, Any]:
     """Describe a mount for a login page."""
-    described = describe_mount(entry, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode)
+    described = describe_mount(entry, vault_api=ctx.vault_api)
     return {name: described[name] for name in ("type", "description", "options")}

@@ -6,7 +6,7 @@ tokens, because every use of a token checks that its mount is still in the table
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -64,7 +64,6 @@ from holdfast.core.plugin_host.catalog import canonical_version, is_version
 from holdfast.core.sys.aliases import ALIASES, translate_kv_alias, vault_options
 from holdfast.core.sys.moved_policies import warn_about_denials
 from holdfast.core.sys.moved_rules import copy_rules, copy_rules_for_versioning
-from holdfast.core.vault_mode_setting import read_setting
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -104,17 +103,12 @@ _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", bytes_max=DESCRIPTION_BYTES_MAX, default=None),
     "options": _MountOptions("Engine-specific options. When tuning, only the given options change."),
-    "local": Boolean(
-        "Make the mount local: its data is not replicated, and each cluster has its own.", null_value=None
-    ),
+    "local": Boolean("Make the mount local: its data is not replicated, and each cluster has its own."),
     "local_aliases": Boolean(
         "Give each cluster its own entity aliases. For local auth methods only. Cannot be changed later.",
-        null_value=None,
     ),
-    **{name: Boolean(mount_tuning.NO_EFFECT, null_value=None) for name in _FLAGS},
-    "config": Object(
-        "Initial tuning settings of the mount.", members={**mount_tuning.CONFIG, **_PLUGIN_VERSION}, null_value=None
-    ),
+    **{name: Boolean(mount_tuning.NO_EFFECT) for name in _FLAGS},
+    "config": Object("Initial tuning settings of the mount.", members={**mount_tuning.CONFIG, **_PLUGIN_VERSION}),
     **_PLUGIN_VERSION,
     **mount_tuning.CONFIG,
 }
@@ -319,7 +313,7 @@ class MountsEngine:
         version = _plugin_version(ctx)
         is_built_in = name in self._plugins[kind] or (kind, name) in ALIASES
         # Vault rejects an invalid version in `config`, and ignores one beside it.
-        selects_version = is_version(version) or (ctx.like_vault and (ctx.data["config"] or {}).get("plugin_version"))
+        selects_version = is_version(version) or (ctx.vault_api and (ctx.data["config"] or {}).get("plugin_version"))
         if binary is None or not _TYPE.fullmatch(name) or (is_built_in and not selects_version):
             return None
         plugin: BinaryPlugin | None = await binary.find(kind, name, version)
@@ -416,7 +410,7 @@ class MountsEngine:
             mount,
             config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s),
             implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
-            null_options=ctx.like_vault and isinstance(ctx.data["options"], NullMap),
+            null_options=ctx.vault_api and isinstance(ctx.data["options"], NullMap),
             plugin=plugin,
             local_aliases=bool(ctx.data["local_aliases"]),
             alias="" if written_type == type_ else written_type,
@@ -444,7 +438,7 @@ class MountsEngine:
             )
         settings = ctx.data
         has_others = any(value not in (None, "") for name, value in settings.items() if name != "force_no_cache")
-        if ctx.like_vault and has_others and not settings["force_no_cache"]:  # Vault's clients always send false
+        if ctx.vault_api and has_others and not settings["force_no_cache"]:  # Vault's clients always send false
             settings = {**settings, "force_no_cache": None}
         changes: dict[str, Any] = {
             "config": mount_tuning.apply_tuning(mount.config, settings, mount.kind, ctx.longest_ttl_s)
@@ -501,11 +495,10 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.vault_api:  # gRPC clients take every entry except sys/ for a mount that they can manage
         del built_in["cubbyhole/"], built_in["identity/"]
     mounts = {
-        path.removeprefix(_BASE[kind]): describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode)
+        path.removeprefix(_BASE[kind]): describe_mount(mount, vault_api=ctx.vault_api)
         async for path, mount in paced({**(await mount_table_in(view)).mounts, **built_in}.items())
         if mount.kind is kind
     }
-    await omit_unset(ctx, view, mounts.values())
     return Response(data=dict(sorted(mounts.items())))
 
 
@@ -518,27 +511,15 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if settings:
         config = mount_tuning.effective_settings(mount.config, ctx)
         config = _vault_config(config, mount) if ctx.vault_api else config
-        options = vault_options(mount, vault_mode=ctx.vault_mode) if ctx.vault_api else mount.options
-        if options or not ctx.like_vault:
+        options = vault_options(mount) if ctx.vault_api else mount.options
+        if options or not ctx.vault_api:
             config["options"] = options or None
         if mount.plugin is not None and mount.plugin.version:
             config["plugin_version"] = mount.plugin.version
         data = {"description": mount.description, **config}
     else:
-        data = describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode)
-    await omit_unset(ctx, view, [data])
+        data = describe_mount(mount, vault_api=ctx.vault_api)
     return Response(data=data)
-
-
-async def omit_unset(ctx: HandlerContext, view: StorageView, entries: Iterable[dict[str, Any]]) -> None:
-    """Remove an empty `listing_visibility` from mounts or their settings. Vault's clients expect an enumeration."""
-    txn = transaction_of(view) if isinstance(view, View) else view
-    if not (ctx.like_vault and isinstance(txn, Transaction) and (await read_setting(txn)).omits_unset):
-        return
-    for entry in entries:
-        settings = entry.get("config", entry)
-        if settings.get("listing_visibility") == "":
-            del settings["listing_visibility"]
 
 
 def _is_replaceable(mount: Mount | None) -> bool:
@@ -676,18 +657,23 @@ def _parse_target(ctx: HandlerContext) -> tuple[str, bool]:
 
 
 async def _resolve_mount_path(ctx: HandlerContext, view: StorageView) -> str:
-    """Return the path of the mount that a request reads or tunes. In Vault mode, it may name a path below the mount.
+    """Return the path of the mount that a request reads or tunes.
+
+    On Vault's API, a read may name a path below the mount. A write must not change an object that it does not name,
+    so it may only add `config` to an auth method's path, as Terraform's `vault_gcp_auth_backend` does.
 
     Raises PermissionDenied unless the caller may send the same request for the mount's own path.
     """
     path, settings = _parse_target(ctx)
     segments = path.removesuffix("/").split("/")
-    if not ctx.like_vault or any(segment.isspace() for segment in segments):
+    if not ctx.vault_api or any(segment.isspace() for segment in segments):
         return path
     mounts = (await mount_table_in(view)).mounts
     parents = ("/".join(segments[:count]) + "/" for count in range(1, len(segments)))
     found = next((parent for parent in parents if parent in mounts or parent in BUILT_IN), None)
     if found is None or path in mounts:
+        return path
+    if ctx.operation.writes and not (found.startswith(AUTH_PREFIX) and path == f"{found}config/"):
         return path
     own_path = found if ctx.path.startswith(AUTH_PREFIX) else f"mounts/{found}"
     own_path = own_path + _TUNE if settings else own_path.removesuffix("/")
@@ -759,7 +745,7 @@ async def _encode_table(
     return await encode_next_table(transaction_of(view), scope, mounts, dropping)
 
 
-def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -> dict[str, Any]:
+def describe_mount(mount: Mount, *, vault_api: bool) -> dict[str, Any]:
     """Return a mount's entry in `sys/mounts` or `sys/auth`. vault_api: add the fields for Vault's clients."""
     entry: dict[str, Any] = {
         "type": mount.type_name,
@@ -767,7 +753,7 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
         "accessor": mount.accessor,
         "description": mount.description,
         "options": mount.options or None,
-        "config": mount_tuning.to_response(mount.config, like_vault=vault_api and vault_mode),
+        "config": mount_tuning.to_response(mount.config, vault_api=vault_api),
         "created_time": mount.created,
         "local": mount.local,
     }
@@ -780,7 +766,7 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
         entry |= {"type": mount.alias, "engine": mount.type}
     flags["seal_wrap"] |= mount.type == "system"
     config = _vault_config(entry["config"], mount)
-    options = vault_options(mount, vault_mode=vault_mode) or (None if vault_mode and mount.null_options else {})
+    options = vault_options(mount) or (None if mount.null_options else {})
     plugin = _PLUGIN_FIELDS
     if mount.plugin is not None:
         plugin = {

@@ -17,7 +17,7 @@ from holdfast.core.plugin.records import find
 from holdfast.core.tokens import global_store, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import create_token
-from holdfast.core.tokens.grants import GrantRules
+from holdfast.core.tokens.grants import AccessKeyRules
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.redacted import Redacted
@@ -69,7 +69,7 @@ async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: Ba
     """Create a token like `create_token`, but return an access key for it instead of the token."""
     if ctx.data["id"]:
         raise InvalidArgument("id cannot be set for an access key: its token is always generated", field="id")
-    created = await create_token(ctx, tree, batch=batch, rules=GrantRules)  # Vault has no access keys
+    created = await create_token(ctx, tree, batch=batch, rules=AccessKeyRules)
     assert created.auth is not None
     if not created.auth["accessor"]:
         raise InvalidArgument(

@@ -58,7 +58,7 @@ CREATE_FIELDS: Mapping[str, Field] = {
         default=0,
     ),
     "num_uses": Integer("Maximum number of uses of the token; 0 for no limit.", default=0, maximum=2**31 - 1),
-    "renewable": Boolean("Allow the token to be renewed.", default=True),
+    "renewable": Boolean("Allow the token to be renewed.", default=True, null_value=False),
     "no_parent": Boolean(
         "Create an orphan token, which is not revoked with the calling token. Requires sudo.", default=False
     ),

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
-from holdfast.core.plugin.fields import NotNull, missing
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import After, common, without_host_prefix
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, hooks_by_type
@@ -71,12 +71,12 @@ async def apply_auth_method_limits(
 ) -> TokenEntry:
     """Return a token entry with the limits that currently apply to its renewal.
 
-    A login token gets the limits of its auth method, and its entity's external groups are refreshed; it is unchanged if
-    the method has no renewal hook. Other tokens get the token auth method's limit. All reads become preconditions.
+    A login token gets the limits of its auth method and the `ttl_s` of a new login, and its entity's external groups
+    are refreshed; it is unchanged if the method has no renewal hook. Other tokens get the token auth method's limit.
+    All reads become preconditions.
 
     Raises FailedPrecondition if the method no longer accepts the holder or now grants different policies. In Vault mode
-    only some methods compare policies, the token keeps its CIDRs and its explicit maximum TTL, and `ttl_s` is that of
-    a new login.
+    only some methods compare policies, and the token keeps its CIDRs and its explicit maximum TTL.
     """
     current, system_s = await _current_login(ctx, tree, scope, entry, methods), ctx.longest_ttl_s
     if current is None:
@@ -97,17 +97,17 @@ async def apply_auth_method_limits(
     may_have_groups = facts is None or facts.groups
     if entry.entity_id and (login.groups or may_have_groups):
         await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
+    unlimited = msgspec.structs.replace(login, explicit_max_ttl_s=0)  # the token has its own
+    ttl_s, _ = initial_ttl(unlimited, mount, system_s, ctx.token_ttl_s)
+    entry = msgspec.structs.replace(entry, ttl_s=ttl_s, **bounds(login, mount, system_s))
     if ctx.vault_mode:
-        unlimited = msgspec.structs.replace(login, explicit_max_ttl_s=0)  # the token has its own
-        ttl_s, _ = initial_ttl(unlimited, mount, system_s, ctx.default_ttl_s)
-        return msgspec.structs.replace(entry, ttl_s=ttl_s, **bounds(login, mount, system_s))
+        return entry
     networks = common(entry.bound_cidrs, login.bound_cidrs)
     if networks is None:
         raise FailedPrecondition("the login is now bound to CIDRs that do not overlap the token's: log in again")
     return msgspec.structs.replace(
         entry,
         bound_cidrs=networks,
-        **bounds(login, mount, system_s),
         explicit_max_ttl_s=smaller(entry.explicit_max_ttl_s, login.explicit_max_ttl_s),
     )
 
@@ -138,14 +138,6 @@ async def _current_login(
 _TOKEN: Mapping[str, Field] = {
     "token": TokenName(
         "The token to operate on.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True, null_value=NotNull()
-    )
-}
-_TOKEN_OR_SELF: Mapping[str, Field] = {
-    "token": TokenName(
-        "The token to look up. It is required, except in Vault mode.",
-        bytes_max=BATCH_CHARS_MAX,
-        secret=True,
-        null_value=NotNull(),
     )
 }
 _ACCESSOR: Mapping[str, Field] = {"accessor": TokenName("Accessor of the token.", required=True)}
@@ -245,7 +237,7 @@ class TokenEngine:
                     Operation.UPDATE: OperationSpec(
                         self._lookup,
                         "Look up the properties of a token.",
-                        _TOKEN_OR_SELF,
+                        _TOKEN,
                         serialize=False,
                         presentation=Presentation(creates=False, edits=False, confirm=False),
                     ),
@@ -337,10 +329,6 @@ class TokenEngine:
 
     async def _lookup(self, ctx: HandlerContext, tree: StorageView) -> Response:
         token, view = ctx.data["token"], token_scope.request_store(ctx, tree)
-        if not token:
-            if ctx.like_vault:
-                return await lookup_self(ctx, tree)
-            raise missing(_TOKEN["token"], "token")
         if token.startswith(BATCH_PREFIX):
             authenticated = await self._batch.lookup(view, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
             if authenticated is None:
@@ -391,15 +379,15 @@ def _apply_renewal(
     ctx: HandlerContext, view: StorageView, token: AuthenticatedToken, identity_policies: Sequence[str]
 ) -> Response:
     increment_s = ctx.data["increment"]
-    renewed = token.entry.renewed_at(ctx.now, increment_s or (token.entry.ttl_s if ctx.like_vault else 0))
-    if ctx.like_vault:  # the maximum TTL also caps each period
+    renewed = token.entry.renewed_at(ctx.now, increment_s or (token.entry.ttl_s if ctx.vault_api else 0))
+    if ctx.vault_api:  # the maximum TTL also caps each period
         renewed = msgspec.structs.replace(renewed, ttl_s=smaller(renewed.ttl_s, renewed.max_ttl_s))
     store.store(view, token, renewed)
     warnings: tuple[str, ...] = ()
     if increment_s > renewed.ttl_s:
         warnings = (f"the increment was capped at the maximum of {renewed.ttl_s} s",)
     auth = auth_of(renewed, ctx.now, "", identity_policies)
-    if ctx.like_vault and renewed.initial_uses:
+    if ctx.vault_api and renewed.initial_uses:
         auth["num_uses"] = renewed.initial_uses
     return Response(auth=auth, auth_entry=renewed, warnings=warnings)
 
@@ -456,7 +444,7 @@ async def _accessors(ctx: HandlerContext, tree: StorageView) -> Response:
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:
     removed, after = await sweep_page(view, ctx.now, mounted=ctx.auth_mounts, after=ctx.data["after"])
-    if ctx.like_vault:
+    if ctx.vault_api:
         return Response(
             warnings=(f"deleted {removed} expired tokens; a background task deletes any others",), status=202
         )
@@ -518,9 +506,9 @@ def _to_response(ctx: HandlerContext, entry: TokenEntry, entity_id: str, identit
         "ttl": entry.remaining_s(ctx.now),
         "type": entry.type,
     }
-    if ctx.like_vault:
+    if ctx.vault_api:
         data["bound_cidrs"] = [without_host_prefix(block) for block in entry.bound_cidrs]
         data = {name: value for name, value in data.items() if value or name not in _OMITTED_IF_EMPTY}
-    if ctx.vault_api and identity_policies:
-        data["external_namespace_policies"] = {}
+        if identity_policies:
+            data["external_namespace_policies"] = {}
     return Response(data=data)

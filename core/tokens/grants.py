@@ -102,13 +102,17 @@ class GrantRules:
     def _ttl_s(self, period_s: int, explicit_s: int, *, root: bool) -> int:
         """Return the initial TTL; 0 for a root token that does not expire."""
         if period_s:
-            return smaller(period_s, explicit_s)
+            return self._cap_period(smaller(period_s, explicit_s))
         max_s = smaller(self._ctx.longest_ttl_s, explicit_s)
         if self._requested_ttl_s:
             return self._cap(self._requested_ttl_s, max_s)
         if root and not explicit_s:
             return 0
-        return min(self._ctx.default_ttl_s or DEFAULT_TTL_S, max_s)
+        return min(self._ctx.token_ttl_s or DEFAULT_TTL_S, max_s)
+
+    def _cap_period(self, period_s: int) -> int:
+        """On Vault's API, the maximum TTL also caps each period."""
+        return self._cap(period_s, self._ctx.longest_ttl_s) if self._ctx.vault_api else period_s
 
     def _cap(self, ttl_s: int, max_s: int) -> int:
         if ttl_s > max_s:
@@ -184,7 +188,14 @@ class GrantRules:
 
     def _denial(self, phrase: str, message: str) -> HoldfastError:
         """Return the error for a token that the caller may not create. Vault reports its phrase with status 400."""
-        return InvalidArgument(f"{phrase}: {message}") if self._ctx.like_vault else PermissionDenied(message)
+        return InvalidArgument(f"{phrase}: {message}") if self._ctx.vault_api else PermissionDenied(message)
+
+
+class AccessKeyRules(GrantRules):
+    """The rules for an access key, which Vault does not have. They depend on neither the mode nor the API."""
+
+    def _cap_period(self, period_s: int) -> int:
+        return period_s
 
 
 class VaultGrantRules(GrantRules):
@@ -224,11 +235,10 @@ class VaultGrantRules(GrantRules):
         return smaller(limits.token_period, self._ctx.data["period"])
 
     def _ttl_s(self, period_s: int, explicit_s: int, *, root: bool) -> int:
-        """A root token has no default TTL. On Vault's API, the maximum TTL also caps each period."""
+        """A root token has no default TTL."""
         if root and not period_s and not self._requested_ttl_s:
             return explicit_s
-        ttl_s = super()._ttl_s(period_s, explicit_s, root=root)
-        return self._cap(ttl_s, self._ctx.longest_ttl_s) if self._ctx.vault_api else ttl_s
+        return super()._ttl_s(period_s, explicit_s, root=root)
 
     def _display_name(self) -> str:
         """A hyphen also replaces "_" and ".", and one final hyphen is dropped."""

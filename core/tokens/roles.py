@@ -199,10 +199,10 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     role = await load(view, ctx.fields["role"])
     if role is None:
         raise NotFound("no such token role")
-    data = {"name": ctx.fields["role"], **with_nulls(response(role), role, like_vault=ctx.like_vault)}
+    data = {"name": ctx.fields["role"], **with_nulls(response(role), role, vault_api=ctx.vault_api)}
     if ctx.vault_api:
         data["token_type"] = role.token_type or "default-service"
-    if ctx.like_vault:  # a deprecated name has a value only if it was written
+        # A deprecated name has a value only if it was written.
         unset = [name for name in ("token_num_uses", "token_bound_cidrs") if not data[name]]
         data = {name: value for name, value in data.items() if name not in unset}
         return Response(data={"period": 0, "explicit_max_ttl": 0, **data})

@@ -3,6 +3,8 @@
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from holdfast.core.access.evaluator import Services
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
@@ -73,7 +75,9 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
     current = await read_setting(view)
     strict = ctx.data["strict_rules"]
-    wanted = Setting(enabled=ctx.data["enabled"], strict_rules=current.strict_rules if strict is None else strict)
+    wanted = replace(
+        current, enabled=ctx.data["enabled"], strict_rules=current.strict_rules if strict is None else strict
+    )
     if wanted == current:
         return Response(data={**_describe(wanted), "changes": []})
     before = partial(_follows_vault, current)

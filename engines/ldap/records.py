@@ -146,7 +146,6 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             "The LDIF template that creates the account {{.Username}} with {{.Password}}.",
             bytes_max=16 * 1024,
             required=True,
-            null_value=None,
             value_format=Format.MULTILINE,
         ),
     ]
@@ -156,7 +155,6 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             "The LDIF template that deletes the account {{.Username}}.",
             bytes_max=4 * 1024,
             required=True,
-            null_value=None,
             value_format=Format.MULTILINE,
         ),
     ]
@@ -165,15 +163,12 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
         Text(
             "The LDIF template that runs first to clean up if the creation of {{.Username}} fails partway.",
             bytes_max=4 * 1024,
-            null_value=None,
             value_format=Format.MULTILINE,
         ),
     ] = ""
-    username_template: Annotated[
-        str, Text("The template for the names of dynamic accounts.", bytes_max=2048, null_value=None)
-    ] = ""
-    default_ttl: Annotated[int, Duration("The default TTL of an account's lease.", null_value=0)] = 0
-    max_ttl: Annotated[int, Duration("The maximum TTL of an account's lease, including renewals.", null_value=0)] = 0
+    username_template: Annotated[str, Text("The template for the names of dynamic accounts.", bytes_max=2048)] = ""
+    default_ttl: Annotated[int, Duration("The default TTL of an account's lease.")] = 0
+    max_ttl: Annotated[int, Duration("The maximum TTL of an account's lease, including renewals.")] = 0
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):

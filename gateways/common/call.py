@@ -24,9 +24,6 @@ _TOKEN_FORM = re.compile(r"[!-~]+")
 LISTENER_TIMEOUT_S = ContextVar("listener_timeout_s", default=math.inf)
 """The `max_request_duration` of the listener that received the current request."""
 
-VAULT_MODE = ContextVar[bool]("vault_mode", default=False)
-"""Whether the cluster was in Vault mode when the current request on Vault's API arrived."""
-
 AUDITED_HEADERS = ContextVar[tuple[AuditedHeader, ...]]("audited_headers", default=())
 """The headers of the current request that the audit log records."""
 

@@ -10,7 +10,6 @@ from urllib.parse import urlencode
 from holdfast.core.binary.translation import PLUGIN_DATA, PLUGIN_STATUS
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
-from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.internal_errors import failure_status
 from holdfast.gateways.vault.requests import WITH_BODY, WRITING
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultResponse, encoded
@@ -102,7 +101,7 @@ _CASES: Sequence[_Case] = (
     _Case(NotFound, Routes("auth/token: lookup-accessor renew-accessor"), "invalid accessor", 400),
     _Case(NotFound, Routes("auth/token: create/{role}"), "unknown role {role}", 400),
     _Case(InvalidArgument, TAKES_WRAPPING_TOKEN, _NOT_WRAPPED),
-    _Case(InvalidArgument, Routes("pki: issuer/{any...}"), "", 500, field="issuer"),  # only in Vault mode
+    _Case(InvalidArgument, Routes("pki: issuer/{any...}"), "", 500, field="issuer"),
     _Case(InvalidArgument, Routes("pki: key/{key}"), "", 500, writes=False, field="key"),
     _Case(InvalidArgument, Routes("ssh: config/ca"), _NO_SSH_CA, writes=False, kind=MISSING_PREREQUISITE),
     _Case(Conflict, Routes("kv: data/{path...}"), "check-and-set parameter did not match the current version"),
@@ -155,8 +154,7 @@ def error_response(error: HoldfastError, route: ResolvedRoute, method: str = "GE
             return NO_CONTENT
     writes = method in WRITING
     phrase, status = _find_vault_phrase(error, route, writes=writes)
-    if VAULT_MODE.get():
-        status = failure_status(error, route) or status
+    status = failure_status(error, route) or status
     if status is None:
         if isinstance(error, NotFound) and not error.details and not writes:
             return NOT_FOUND

@@ -5,7 +5,6 @@ which are streamed or bypass the request limit, are recognized by their exact te
 """
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextvars import copy_context
 from functools import partial
 
 import msgspec
@@ -18,13 +17,14 @@ from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, R
 from holdfast.gateways.asgi import Receive, Scope, Send, wants_upgrade
 from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
-from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, address_of, request_of
+from holdfast.gateways.common.call import AUDITED_HEADERS, Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.vault import proxy_cache
+from holdfast.gateways.vault.adaptations import adapt_response
 from holdfast.gateways.vault.conditional import ServedBodies, is_conditional
 from holdfast.gateways.vault.differences import (
     adapt_fields,
@@ -49,7 +49,6 @@ from holdfast.gateways.vault.requests import (
 )
 from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
 from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, DownloadAborted, serve_snapshot
-from holdfast.gateways.vault.vault_mode import adapt_response
 from holdfast.gateways.vault.websocket import WebSocket
 from holdfast.gateways.vault.wrapping import with_wrapping_token
 from holdfast.proto.errors import (
@@ -68,7 +67,18 @@ HEALTH_PATH = "sys/health"
 UNSEAL_PATH, SEAL_STATUS_PATH = "sys/unseal", "sys/seal-status"
 HELP_PATH = "sys/internal/help/"
 
+_READING = ("GET", "HEAD", "LIST", "SCAN")
 _LOGIN = Routes("auth/*: login")
+_REDIRECTED_WRITES = Routes(
+    "sys: seal leases/revoke leases/revoke/{id...} revoke revoke/{id...}",
+    "sys: leases/revoke-prefix/{prefix...} leases/revoke-force/{prefix...}",
+    "sys: revoke-prefix/{prefix...} revoke-force/{prefix...}",
+    "auth/token: revoke revoke-self revoke-accessor revoke-orphan",
+    "auth/approle: login role/{name}/secret-id/destroy role/{name}/secret-id-accessor/destroy",
+    "auth/*: login login/{name}",
+    "pki: revoke revoke-with-key",
+)
+"""A revocation, a seal or a login must not fail because its path has an empty segment."""
 _ACME_NONCE = Routes("pki: acme/new-nonce {directory...}/acme/new-nonce")
 
 _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader", "sys/init"))
@@ -169,7 +179,7 @@ class VaultGateway:
         """Return the response, or None if it was already streamed."""
         method = scope["method"]
         source = (scope, headers)
-        if VAULT_MODE.get() and (clean := clean_path(scope["raw_path"], path)):
+        if (clean := clean_path(scope["raw_path"], path)) and await self._is_redirected(method, headers, clean):
             return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
         if scope["query_string"] or headers.get("content_type") == "application/ocsp-request":  # as in Vault
             uri = _location("", scope).decode("latin-1")
@@ -190,10 +200,20 @@ class VaultGateway:
         if _wants_redirect(headers) and (leader := self._leader_address()) and not _is_downgrade(leader, scope):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
-            run: Callable[..., VaultRequest] = copy_context().run  # the JSON thread needs VAULT_MODE
-            reply = partial(self._serve_large, body, partial(run, _parse, scope, headers, path, route))
+            reply = partial(self._serve_large, body, partial(_parse, scope, headers, path, route))
             return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
+
+    async def _is_redirected(self, method: str, headers: Mapping[str, str], clean: bytes) -> bool:
+        """Return whether a request may be repeated at its clean path.
+
+        An empty segment is often an unset variable, so a change at the clean path could affect another object.
+        """
+        if method in _READING:
+            return True
+        return (
+            await self._resolve(headers.get("namespace", ""), path_of(clean), Consistency.STALE) in _REDIRECTED_WRITES
+        )
 
     async def _subscribe(
         self, events: EventStreams, parsed: VaultRequest, source: tuple[Scope, Mapping[str, str]], socket: WebSocket
@@ -251,8 +271,7 @@ class VaultGateway:
         if not parsed.route.engine:
             parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
         doubt = response.doubt
-        if VAULT_MODE.get():
-            response = adapt_response(response, parsed.operation, parsed.route)
+        response = adapt_response(response, parsed.operation, parsed.route)
         if (
             parsed.may_be_cached
             and response.mount_type == "kv"
@@ -331,11 +350,8 @@ def _with_read_form(parsed: VaultRequest, scope: Scope) -> VaultRequest:
     """Mark a request that has the method HEAD or a trailing slash."""
     if parsed.path in _UNCOUNTED:
         return parsed
-    parsed = msgspec.structs.replace(parsed, has_final_slash=parsed.operation.writes)
-    if not VAULT_MODE.get():
-        return parsed
     form = read_forms.form_of(parsed.operation, parsed.route, has_slash=True, is_head=scope["method"] == "HEAD")
-    return msgspec.structs.replace(parsed, read_form=form)
+    return msgspec.structs.replace(parsed, read_form=form, has_final_slash=parsed.operation.writes)
 
 
 def _entry(parsed: VaultRequest) -> Entry:

@@ -1,4 +1,4 @@
-"""The failures that Vault reports as internal errors. In Vault mode they get status 500 and keep their text. Pure."""
+"""The failures that Vault reports as internal errors. They get status 500 and keep their text. Pure."""
 
 from collections.abc import Mapping
 from typing import NamedTuple

@@ -15,9 +15,7 @@ from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.request import Operation
-from holdfast.core.sys.aliases import translate_kv_alias
 from holdfast.gateways.common.call import (
-    VAULT_MODE,
     Call,
     consistency_of,
     mfa_of,
@@ -160,14 +158,12 @@ def parse_request(
                 field="recover_snapshot_id",
             )
         parameters = _body(content_type, body)
-    elif method == "DELETE" and route in _REKEY and VAULT_MODE.get():
+    elif method == "DELETE" and route in _REKEY:
         parameters = _body(content_type, body)  # the nonce
     if method == "SCAN":
         parameters["recursive"] = True
     if route in _METRICS and accept.startswith(_OPEN_METRICS):
         parameters.setdefault("format", "prometheus")
-    if operation is Operation.UPDATE and route in _MOUNT and route not in _TUNING and not VAULT_MODE.get():
-        parameters = translate_kv_alias(parameters)  # a leader of 0.2.0 does not translate
     return VaultRequest(operation=operation, path=path, route=route, data=parameters, help=shows_help)
 
 
@@ -220,14 +216,6 @@ def _escape_ocsp_request(path: str) -> str:
     if der[0] != 0x30 or len(der) != header_bytes + length:
         return path
     return f"{mount}ocsp/{text.replace('/', '_')}"
-
-
-_TUNING = Routes("sys: mounts/{path...}/tune")
-_MOUNT = Routes("sys: mounts/{path...}")
-"""Matches requests that enable a mount, whose Vault aliases for the KV type are translated in the gateway.
-
-The core translates them too, but a leader that runs 0.2.0 does not know the aliases.
-"""
 
 
 def path_of(raw_path: bytes) -> str:

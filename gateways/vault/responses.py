@@ -7,11 +7,10 @@ import msgspec
 
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.request import Operation, Response, StoredJson
-from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.encoding import encode_envelope
+from holdfast.gateways.vault.adaptations import adapt_envelope
 from holdfast.gateways.vault.differences import adapt_fields
 from holdfast.gateways.vault.requests import VaultRequest
-from holdfast.gateways.vault.vault_mode import adapt_envelope
 
 JSON = b"application/json"
 
@@ -74,8 +73,7 @@ def build_response(response: Response, operation: Operation, route: ResolvedRout
     }
     if route.engine == "sys" and data is not None:
         envelope = {**data, **envelope}  # early Vault clients read these at the top level
-        if VAULT_MODE.get():
-            envelope = adapt_envelope(envelope, route)
+        envelope = adapt_envelope(envelope, route)
     return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
 
 

@@ -1,8 +1,6 @@
 # One durable node. docs/getting-started/single-node.md explains how to choose an address and how to add nodes.
 node_id: node-1
-vault_mode: true  # these three apply only when the cluster is initialized
-strict_rules: true
-strict_requests: true
+strict_requests: true  # applies only when the cluster is initialized
 data_dir: "/var/lib/holdfast"
 
 api:  # for clients

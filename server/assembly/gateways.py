@@ -131,7 +131,7 @@ def _build_app(
         leader_address=partial(find_remote_leader, config, consensus.instrumented),
         events=EventStreams(requests.watches, config.node_id),
         is_secondary=consensus.replication.is_secondary,
-        public_metrics=PublicMetrics(leader.metrics_renderer, core.inspector.is_vault_mode),
+        public_metrics=PublicMetrics(leader.metrics_renderer),
         overdue=consensus.raft.overdue,
         on_request=requests.loop_lag.note_request,
     )

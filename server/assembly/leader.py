@@ -18,6 +18,7 @@ from holdfast.server.assembly.upkeep import Upkeep
 from holdfast.server.config import (
     NodeConfig,
     core_settings,
+    initial_mode,
 )
 from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.server.initialization.backups import has_lasting_target
@@ -153,10 +154,9 @@ def _build_snapshots(base: BaseParts, consensus: ConsensusParts, audit: AuditPar
 
 async def _bootstrap(config: NodeConfig, keys: KeyParts, later: Later, txn: Transaction) -> str:
     keys.joining.bootstrap(txn)
-    if config.vault_mode or config.strict_rules:
-        store_vault_mode(
-            txn, enabled=config.vault_mode, strict_rules=config.strict_rules, omits_unset=config.vault_mode
-        )
+    vault_mode, strict_rules = initial_mode(config)
+    if vault_mode or strict_rules:
+        store_vault_mode(txn, enabled=vault_mode, strict_rules=strict_rules)
     if config.strict_requests:
         store_strict_requests(txn, enabled=True)
     return await later.requests.core.bootstrap(txn)

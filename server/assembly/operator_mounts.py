@@ -6,7 +6,6 @@ from functools import partial
 import holdfast
 from holdfast.core.fairness.limit import LimitState
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.core.recovery.restore.records import Declarations
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.server.assembly.audit import AuditParts
@@ -142,7 +141,6 @@ def _key_mounts(
 def _member_mounts(
     base: BaseParts, consensus: ConsensusParts, keys: KeyParts, members: MemberParts, later: Later
 ) -> list[SystemMount]:
-    like_vault = partial(_is_like_vault, later)
     return [
         *RaftPaths(
             consensus.instrumented,
@@ -153,7 +151,6 @@ def _member_mounts(
             check_reaches_leader=keys.automatic_join.loopback.check,
             clock_skew_ms=consensus.clock_sync.skew_ms,
             runtime=base.runtime,
-            like_vault=like_vault,
         ).mounts(),
         *LeadershipPaths(
             consensus.instrumented,
@@ -161,7 +158,6 @@ def _member_mounts(
             runtime=base.runtime,
             api_scheme=base.config.api.scheme,
             query_member=members.statuses.query,
-            like_vault=like_vault,
             drain_plugins=base.plugin_host.drained,
         ).mounts(),
         *consensus.feature_level.mounts(),
@@ -243,13 +239,8 @@ def _observation_mounts(base: BaseParts, leader: LeaderParts, members: MemberPar
             leader.metrics_renderer,
             base.runtime,
             describe_calls,
-            partial(_is_like_vault, later),
             base.workers.follow_log,
         ).mounts(),
         capacity_mount(base.config.node_id, read_limits),
         *leader.versions.mounts(),
     ]
-
-
-async def _is_like_vault(later: Later, ctx: ActionContext) -> bool:
-    return ctx.request.vault_api and await later.requests.core.inspector.is_vault_mode()

@@ -36,7 +36,7 @@ REMEDIES = {
     "initialize.requests": "they run only until the initialization has finished: send later ones yourself",
 }
 
-_ADDED_LATER = {"strict_rules": False, "strict_requests": False}
+_ADDED_LATER = {"strict_requests": False}
 """The values of the settings that the previous start did not record, because it ran an earlier release."""
 
 _log = structlog.stdlib.get_logger(__name__)
@@ -87,11 +87,13 @@ def _read_values(config: NodeConfig) -> dict[str, object]:
     values: dict[str, object] = {
         "api.advertise": config.api.url,
         "cluster_name": config.cluster_name,
-        "vault_mode": config.vault_mode,
-        "strict_rules": config.strict_rules,
         "strict_requests": config.strict_requests,
         "cluster.advertise": config.cluster.advertise,
     }
+    if config.vault_mode is not None:
+        values["vault_mode"] = config.vault_mode
+    if config.strict_rules is not None:
+        values["strict_rules"] = config.strict_rules
     if config.cluster.initial_members:
         values["cluster.initial_members"] = sorted(map(msgspec.structs.astuple, config.cluster.initial_members))
     if config.initialize is not None:

@@ -38,6 +38,8 @@ def _local_name(what: str) -> ClusterSetting:
 
 
 _PLAIN = ClusterSetting()
+_INITIAL_MODE = ClusterSetting(compared=bool)
+"""Once a cluster is initialized, only `true` has an effect, and a member of 0.9.0 reports an omitted one as false."""
 _SET = ClusterSetting(compared=forms.as_set)
 _DURATION = ClusterSetting(compared=forms.as_seconds)
 _ALL_CLUSTERS = ClusterSetting(across_clusters=True)
@@ -146,8 +148,8 @@ CLUSTER_SETTINGS: Mapping[str, ClusterSetting] = {
     "max_lease_ttl": _TTL,
     "default_lease_ttl": _TTL,
     "insecure_settings": _ALL_CLUSTERS,
-    "vault_mode": _PLAIN,
-    "strict_rules": _PLAIN,
+    "vault_mode": _INITIAL_MODE,
+    "strict_rules": _INITIAL_MODE,
     "strict_requests": _PLAIN,
     "outbound_proxy.url": _manual("the outbound_proxy section", compared=bool),
     "plugins": ClusterSetting(

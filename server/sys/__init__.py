@@ -3,23 +3,14 @@
 Paths, parameters and responses follow Vault's API, with additional Holdfast fields.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, PathSpec, StorageView
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.internal.contract import ActionContext
 
 Diagnose = Callable[[HandlerContext, StorageView], AsyncIterator[Finding]]
-
-LikeVault = Callable[[ActionContext], Awaitable[bool]]
-"""Returns whether a request came through Vault's API in Vault mode."""
-
-
-async def never_like_vault(_ctx: ActionContext) -> bool:
-    """The `LikeVault` of paths that are served without access to the setting."""
-    return False
 
 
 @dataclass(frozen=True, kw_only=True)

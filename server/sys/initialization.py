@@ -105,7 +105,7 @@ async def initialize_cluster(
         encrypt=encrypt_shares,
         auto_unseal=None if wrap_new_key is None else partial(wrap_in_time, wrap_new_key),
     )
-    fields = encode_shares(created.texts, vault_api=vault_api, vault_mode=vault_mode)
+    fields = encode_shares(created.texts, vault_api=vault_api)
     if recovery:
         fields = {name: [] for name in fields} | {f"recovery_{name}": texts for name, texts in fields.items()}
     mode = {} if vault_api else {"vault_mode": vault_mode}

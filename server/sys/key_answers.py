@@ -57,17 +57,9 @@ def verification_response(status: RekeyStatus) -> Response:
     )
 
 
-def encode_shares(texts: Sequence[str], *, vault_api: bool, vault_mode: bool = False) -> dict[str, list[str]]:
-    """Return the fields `keys` and `keys_base64`.
-
-    Vault's API has an OpenPGP message in hexadecimal and in base64, and in Vault mode also an unencrypted share. Any
-    other share is the same text in both fields.
-    """
-
-    def binary(text: str) -> bytes | None:
-        return dearmor(text) or (payload_of(text) if vault_mode else None)
-
-    messages = [(text, binary(text) if vault_api else None) for text in texts]
+def encode_shares(texts: Sequence[str], *, vault_api: bool) -> dict[str, list[str]]:
+    """Return the fields `keys` and `keys_base64`: hexadecimal and base64 on Vault's API, else the same text twice."""
+    messages = [(text, dearmor(text) or payload_of(text) if vault_api else None) for text in texts]
     return {
         "keys": [packets.hex() if packets else text for text, packets in messages],
         "keys_base64": [base64.b64encode(packets).decode() if packets else text for text, packets in messages],

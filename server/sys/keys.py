@@ -40,7 +40,6 @@ from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.tokens import TOKEN_CHARS
-from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument
 from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 from holdfast.server.sys import sys_mount
@@ -112,7 +111,7 @@ _NOT_STORED_WARNING = (
     "this cluster stores its encrypted unseal keys, but can do so only with OpenPGP keys: the holders will have the"
     " only copies of the new keys. To keep storing them, cancel this rekey and start one with pgp_keys"
 )
-_CANCEL = {"nonce": Text("The rekey's nonce. In Vault mode, Vault's API requires it for the first ten minutes.")}
+_CANCEL = {"nonce": Text("The rekey's nonce. Vault's API requires it for the first ten minutes.")}
 
 _REKEY_POLICY = Operation.UPDATE, "sys/rekey/init"
 
@@ -179,7 +178,7 @@ class KeyPaths:
             read: node_operation(_no_recovery_keys, "Report that there are no recovery keys."),
             delete: node_operation(_nothing_to_delete, "Do nothing, because there are no recovery keys."),
         }
-        root = TokenCeremony(self._root, lambda: self._event("root_token_generated"), self._like_vault)
+        root = TokenCeremony(self._root, lambda: self._event("root_token_generated"))
 
         def rotation_policy(alias_of: str = "") -> dict[Operation, OperationSpec]:
             return {
@@ -284,7 +283,7 @@ class KeyPaths:
             recipients=recipients,
             rotate_root_key=ctx.data["rotate_root_key"],
             backup=backup,
-            protected=await self._like_vault(ctx),
+            protected=ctx.request.vault_api,
         )
         if status.rotate_root_key:
             warnings.append(OLD_KEYS_WARNING)
@@ -294,27 +293,21 @@ class KeyPaths:
         return rekey_response(await self._rekey.status())
 
     async def _rekey_update(self, ctx: ActionContext) -> Response:
-        like_vault = await self._like_vault(ctx)  # first, because nothing may fail once the shares exist
         step = await self._rekey.submit_share(ctx.data["nonce"], ctx.data["key"], deadline=_response_deadline(ctx))
-        return (
-            self._new_shares_response(ctx, step, like_vault=like_vault)
-            if isinstance(step, NewShares)
-            else rekey_response(step)
-        )
+        return self._new_shares_response(ctx, step) if isinstance(step, NewShares) else rekey_response(step)
 
     async def _rekey_recover(self, ctx: ActionContext) -> Response:
-        like_vault = await self._like_vault(ctx)
         root_key = await self._recover(ctx.data["provider"])
         shares = await self._rekey.recover(ctx.data["nonce"], root_key, deadline=_response_deadline(ctx))
-        return self._new_shares_response(ctx, shares, like_vault=like_vault, provider=ctx.data["provider"])
+        return self._new_shares_response(ctx, shares, provider=ctx.data["provider"])
 
-    def _new_shares_response(self, ctx: ActionContext, made: NewShares, *, like_vault: bool, **facts: str) -> Response:
+    def _new_shares_response(self, ctx: ActionContext, made: NewShares, **facts: str) -> Response:
         self._event("rekey_shares_made", set_id=made.set_id, in_force=made.in_force, **facts)
         return Response(
             data={
                 "complete": True,
                 "nonce": ctx.data["nonce"],
-                **encode_shares(made.texts, vault_api=like_vault, vault_mode=like_vault),
+                **encode_shares(made.texts, vault_api=ctx.request.vault_api),
                 "pgp_fingerprints": list(made.fingerprints),
                 "backup": made.backup,
                 "verification_required": bool(made.verification_nonce),
@@ -327,13 +320,13 @@ class KeyPaths:
         )
 
     async def _rekey_cancel(self, ctx: ActionContext) -> Response:
-        return rekey_response(await self._rekey.cancel(ctx.data["nonce"], needs_nonce=await self._like_vault(ctx)))
+        return rekey_response(await self._rekey.cancel(ctx.data["nonce"], needs_nonce=ctx.request.vault_api))
 
     async def _backup(self, ctx: ActionContext) -> Response:
         backup = await self._rekey.backup()
         if backup is None:
             raise FailedPrecondition("no backed-up keys found: rekey with pgp_keys and backup=true to store them")
-        return backup_response(backup, vault_api=await self._like_vault(ctx))
+        return backup_response(backup, vault_api=ctx.request.vault_api)
 
     async def _delete_backup(self, ctx: ActionContext) -> Response:
         await self._rekey.delete_backup()
@@ -389,13 +382,13 @@ class KeyPaths:
         )
 
     async def _policy(self, ctx: ActionContext) -> Response:
-        like_vault = await self._like_vault(ctx)
+        as_vault = ctx.request.vault_api
         transaction = Transaction(self._consensus, self._seal.barrier)
-        policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
+        policy = await key_policy.load(transaction, _VAULT_POLICY if as_vault else None)
         fields = rotation_policy_fields(policy)
         return Response(
             data={
-                "interval": 0 if like_vault and not policy.interval_s else go_duration(policy.interval_s),
+                "interval": 0 if as_vault and not policy.interval_s else go_duration(policy.interval_s),
                 "max_operations": policy.max_encryptions,
                 "effective_max_operations": fields.pop("max_encryptions"),
                 "enabled": not policy.disabled,
@@ -407,14 +400,14 @@ class KeyPaths:
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
         updates = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
         changes = {names.get(name, name): value for name, value in updates.items()}
-        if ctx.data["enabled"] is not None or ("enabled" in ctx.request.data and await self._like_vault(ctx)):
-            changes["disabled"] = msgspec.UNSET if ctx.data["enabled"] else True  # in Vault mode, null is false
+        if ctx.data["enabled"] is not None:
+            changes["disabled"] = msgspec.UNSET if ctx.data["enabled"] else True
         transaction = Transaction(self._consensus, self._seal.barrier)
         is_import = (await import_state(transaction)).phase is Phase.IMPORTING  # it sends Vault's values over gRPC
-        like_vault = await self._like_vault(ctx) or (is_import and await is_vault_mode(transaction))
-        if not (ctx.request.vault_api or like_vault) and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
+        as_vault = ctx.request.vault_api or is_import
+        if not as_vault and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
             raise InvalidArgument(f"max_operations must be at most {ENCRYPTIONS_PER_TERM_MAX}", field="max_operations")
-        policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
+        policy = await key_policy.load(transaction, _VAULT_POLICY if as_vault else None)
         policy = msgspec.structs.replace(policy, **changes)
         warnings = insecure.accept([_ROTATION_DISABLED] if policy.disabled else [])
         await key_policy.store(transaction, policy)
@@ -427,9 +420,6 @@ class KeyPaths:
         policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
         if policy.disabled:
             yield Finding("config", _ROTATION_DISABLED.problem, _ROTATION_DISABLED.remedy, insecure.is_forbidden())
-
-    async def _like_vault(self, ctx: ActionContext) -> bool:
-        return ctx.request.vault_api and await is_vault_mode(Transaction(self._consensus, self._seal.barrier))
 
     # --- seal and leadership changes
 

@@ -16,7 +16,7 @@ from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.server.members.member_status import MemberStatus
-from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
+from holdfast.server.sys import sys_mount
 
 _NEVER = "0001-01-01T00:00:00Z"
 
@@ -37,11 +37,9 @@ class LeadershipPaths:
         runtime: Runtime,
         api_scheme: str = "https",
         query_member: Callable[[str], Awaitable[MemberStatus | None]] | None = None,
-        like_vault: LikeVault = never_like_vault,
         drain_plugins: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
     ) -> None:
         self._drain_plugins = drain_plugins
-        self._like_vault = like_vault
         self._query_member = query_member
         self._api_scheme = api_scheme
         self._consensus = consensus
@@ -123,7 +121,7 @@ class LeadershipPaths:
 
     async def _step_down(self, ctx: ActionContext) -> Response:
         status = self._consensus.status()
-        if all(peer.member.node_id == status.node_id for peer in status.peers) and await self._like_vault(ctx):
+        if all(peer.member.node_id == status.node_id for peer in status.peers) and ctx.request.vault_api:
             return Response()  # a single Vault node steps down and is elected again
         async with self._drain_plugins():
             successor = await self._consensus.transfer_leadership(timeout_s=ctx.timeout_s)

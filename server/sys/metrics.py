@@ -15,7 +15,7 @@ from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
-from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
+from holdfast.server.sys import sys_mount
 from holdfast.server.sys.monitor import FollowWorkers, LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 from holdfast.server.telemetry.summary import Summaries, round_gauges
@@ -67,12 +67,12 @@ class MetricsRenderer:
         self._integer_gauges = integer_gauges
         self.summaries = Summaries(metrics, runtime)
 
-    async def render(self, *, prometheus: bool, like_vault: bool) -> RawBody:
-        """Return the current metrics. like_vault: JSON has the counts of the last interval instead of totals."""
+    async def render(self, *, prometheus: bool, vault_api: bool) -> RawBody:
+        """Return the current metrics. vault_api: JSON has the counts of the last interval instead of totals."""
         await self._metrics.refresh()
         if prometheus:
             return RawBody(content_type=CONTENT_TYPE, body=self._metrics.exposition())
-        summary = self.summaries.last_interval() if like_vault else self.summaries.since_start()
+        summary = self.summaries.last_interval() if vault_api else self.summaries.since_start()
         if self._integer_gauges:
             round_gauges(summary)
         return RawBody(content_type="application/json", body=msgspec.json.encode(summary))
@@ -81,17 +81,14 @@ class MetricsRenderer:
 class PublicMetrics:
     """Serves `sys/metrics` without a token. As in Vault, it bypasses the core, so a sealed node responds too."""
 
-    def __init__(self, renderer: MetricsRenderer, is_vault_mode: Callable[[], Awaitable[bool]]) -> None:
+    def __init__(self, renderer: MetricsRenderer) -> None:
         self._renderer = renderer
-        self._is_vault_mode = is_vault_mode
 
     async def __call__(self, scope: Scope, _receive: Receive, send: Send) -> None:
         """Serve one scrape."""
         scrapes = dict(scope["headers"]).get(b"accept", b"").startswith(b"application/openmetrics-text")
         prometheus = scrapes or b"format=prometheus" in scope["query_string"].split(b"&")
-        raw = await self._renderer.render(
-            prometheus=prometheus, like_vault=not prometheus and await self._is_vault_mode()
-        )
+        raw = await self._renderer.render(prometheus=prometheus, vault_api=True)
         headers = [(b"content-type", raw.content_type.encode()), (b"content-length", b"%d" % len(raw.body))]
         await send({"type": "http.response.start", "status": 200, "headers": headers})
         await send({"type": "http.response.body", "body": raw.body})
@@ -109,11 +106,9 @@ class ObservingPaths:
         renderer: MetricsRenderer,
         runtime: Runtime,
         in_flight: Callable[[], Awaitable[Sequence[tuple[str, str, str, float]]]],
-        like_vault: LikeVault = never_like_vault,
         follow_workers: FollowWorkers = lambda _: None,
     ) -> None:
         self._follow_workers = follow_workers
-        self._like_vault = like_vault
         self._in_flight = in_flight
         self._config = config
         self._renderer = renderer
@@ -164,8 +159,8 @@ class ObservingPaths:
         ]
 
     async def _read_metrics(self, ctx: ActionContext) -> Response:
-        prometheus, like_vault = ctx.data["format"] == "prometheus", await self._like_vault(ctx)
-        return Response(raw=await self._renderer.render(prometheus=prometheus, like_vault=like_vault))
+        prometheus, vault_api = ctx.data["format"] == "prometheus", ctx.request.vault_api
+        return Response(raw=await self._renderer.render(prometheus=prometheus, vault_api=vault_api))
 
     async def _read_calls(self, ctx: ActionContext) -> Response:
         now = self._runtime.wall_clock()
@@ -181,13 +176,13 @@ class ObservingPaths:
         )
 
     async def _read_loggers(self, ctx: ActionContext) -> Response:
-        like_vault = await self._like_vault(ctx)
+        vault_api = ctx.request.vault_api
         if name := ctx.fields.get("name"):
-            if not (_exists(name) or like_vault):
+            if not (_exists(name) or vault_api):
                 raise NotFound(_NO_LOGGER, details={"field": "name"})
             names = [name] if _exists(name) else []
         else:
-            names = [*_names(), *(_VAULT_LOGGERS if like_vault else ())]
+            names = [*_names(), *(_VAULT_LOGGERS if vault_api else ())]
         return Response(data={name: _NAMES[_logger(name).getEffectiveLevel()] for name in names})
 
     async def _set_loggers(self, ctx: ActionContext) -> Response:
@@ -198,7 +193,7 @@ class ObservingPaths:
                 _logger(name).setLevel(level if name == _OURS else logging.NOTSET)
         elif _exists(name):
             _logger(name).setLevel(level)
-        elif await self._like_vault(ctx):
+        elif ctx.request.vault_api:
             raise InvalidArgument(_NO_LOGGER, field="name")
         else:
             raise NotFound(_NO_LOGGER, details={"field": "name"})

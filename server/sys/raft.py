@@ -12,7 +12,6 @@ from holdfast.cluster.raft.fitness import CANNOT_SERVE, Impairment
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Duration, Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.fields import nulls_as_empty
 from holdfast.core.plugin.helpers.times import go_duration, rfc3339_of
 from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
@@ -43,7 +42,7 @@ _AUTOPILOT = {
         "How long a member must be out of contact to count as dead.", exact=True, maximum=_DURATION_S_MAX
     ),
     "min_quorum": Integer(
-        "The minimum number of voters that must remain when dead members are removed.", maximum=2**53, null_value=None
+        "The minimum number of voters that must remain when dead members are removed.", maximum=2**53
     ),
     "server_stabilization_time": Duration(
         "How long a new member must be healthy before it becomes a voter.", exact=True, maximum=_DURATION_S_MAX
@@ -54,7 +53,6 @@ _AUTOPILOT = {
     "max_trailing_logs": Integer(
         "How many log entries a member may lag and still count as healthy.",
         maximum=2**53,
-        null_value=None,
     ),
 }
 
@@ -77,7 +75,6 @@ class RaftPaths:
     admitted: called with the node id after a join, also if it was already a member.
     identify: as `PeerNetwork.identify`.
     clock_skew_ms: returns how far a member's clock is ahead of the leader's; None if that is unknown.
-    like_vault: returns whether a request came through Vault's API in Vault mode.
     """
 
     def __init__(
@@ -91,10 +88,8 @@ class RaftPaths:
         check_reaches_leader: Callable[[Member], Awaitable[None]],
         clock_skew_ms: Callable[[str], int | None] = lambda _node_id: None,
         runtime: Runtime,
-        like_vault: Callable[[ActionContext], Awaitable[bool]] | None = None,
     ) -> None:
         self._clock_skew_ms = clock_skew_ms
-        self._like_vault = like_vault
         self._consensus = consensus
         self._seat = seat
         self._members = members
@@ -250,16 +245,13 @@ class RaftPaths:
         return Response(data=_config(self._seat.autopilot_config()))
 
     async def _set_autopilot(self, ctx: ActionContext) -> Response:
-        data, nulls = ctx.data, {name: None for name in _AUTOPILOT if ctx.request.data.get(name, ...) is None}
-        clears = bool(nulls) and self._like_vault is not None and await self._like_vault(ctx)
-        if clears:
-            data = {**data, **nulls_as_empty(nulls, _AUTOPILOT)}
         change = {
             name + ("_s" if isinstance(_AUTOPILOT[name], Duration) else ""): value
-            for name, value in data.items()
+            for name, value in ctx.data.items()
             if value is not None
         }
-        if not (change or clears):
+        has_null = ctx.request.vault_api and not _AUTOPILOT.keys().isdisjoint(ctx.request.data)
+        if not (change or has_null):
             raise InvalidArgument("no autopilot setting was given: send at least one", field="configuration")
         config = await self._seat.set_autopilot(
             lambda config: msgspec.structs.replace(config, **change), timeout_s=ctx.timeout_s

@@ -4,7 +4,7 @@
 Requests and responses contain key shares, one-time pads and encoded tokens. Never log or quote them.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
@@ -42,18 +42,13 @@ _BEGIN = {
 
 
 class TokenCeremony:
-    """Serves the paths of one kind of token generation. generated: called after a token is generated.
-
-    like_vault: returns whether an OpenPGP message is encoded as in Vault. Without it, messages are ASCII-armored.
-    """
+    """Serves the paths of one kind of token generation. generated: called after a token is generated."""
 
     def __init__(
         self,
         ceremony: GenerateRoot,
         generated: Callable[[], None],
-        like_vault: Callable[[ActionContext], Awaitable[bool]] | None = None,
     ) -> None:
-        self._like_vault = like_vault
         self._ceremony = ceremony
         self._generated = generated
 
@@ -90,11 +85,10 @@ class TokenCeremony:
         return generate_root_response(await self._ceremony.cancel(anonymous=guard is not Guard.TOKEN))
 
     async def _submit_share(self, ctx: ActionContext) -> Response:
-        like_vault = self._like_vault is not None and await self._like_vault(ctx)
         status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])
         if status.complete:
             self._generated()
-        encoded = encode_token(status.encoded, vault_api=like_vault)
+        encoded = encode_token(status.encoded, vault_api=ctx.request.vault_api)
         response = generate_root_response(msgspec.structs.replace(status, encoded=encoded))
         if ctx.request.vault_api:  # Vault's last response still describes the attempt
             return Response(data={**(response.data or {}), "started": True, "nonce": ctx.data["nonce"]})

@@ -101,26 +101,17 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "outbound_proxy": _read_proxy(top),
         **_read_plugins(top),
         "insecure_settings": top.text("insecure_settings"),
-        "vault_mode": _read_vault_mode(top),
-        "strict_rules": top.flag("strict_rules"),
         "strict_requests": top.flag("strict_requests"),
     }
-    ui = _read_ui(top)
+    mode, ui = _read_mode(top), _read_ui(top)
     top.finish()
-    return {name: value for name, value in document.items() if value} | ({} if ui else {"ui": False})
+    return {name: value for name, value in document.items() if value} | mode | ({} if ui else {"ui": False})
 
 
-def _read_vault_mode(top: Block) -> bool:
-    """Return whether a new cluster starts in Vault mode. Only a conversion turns it on by default."""
-    if (vault_mode := top.flag("vault_mode")) is not None:
-        return vault_mode
-    if not top.reader.converting:
-        top.warn(
-            "vault_mode",
-            "is not set, so a new cluster starts with Vault mode off, and may deny what its policies allow in Vault:"
-            " set it to true or false. For an existing cluster, see `holdfast operator vault-mode status`",
-        )
-    return top.reader.converting
+def _read_mode(top: Block) -> dict[str, bool]:
+    """Return the mode of a new cluster. A converted file keeps Vault's policy rules, and its use of HTTPS_PROXY."""
+    defaults = {"vault_mode": True, "strict_rules": False} if top.reader.converting else {}
+    return defaults | {name: value for name in ("vault_mode", "strict_rules") if (value := top.flag(name)) is not None}
 
 
 def _read_plugins(top: Block) -> dict[str, Any]:

@@ -135,10 +135,10 @@ chaos.throwaway: Marks a disposable test cluster, whose processes the same user 
 leases.revocations_per_s: The most lease revocations that the leader starts per second; 1 to 100,000.
 shutdown_delay: How long a stopping node fails its health checks but keeps serving, so that [load balancers](../operations/load-balancers.md#restart-a-node) can move its clients; 0 to 5m.
 max_lease_ttl: The maximum TTL of tokens and leases whose mount sets none; 1m to 87600h. The leader's value applies.
-default_lease_ttl: The TTL of tokens and leases whose request, role and mount set none; at most `max_lease_ttl`. 0 means the maximum; in vault.hcl, at most `768h`. The leader's value applies.
+default_lease_ttl: The TTL of tokens and leases whose request, role and mount set none; at most `max_lease_ttl`. 0 means the maximum, but at most `768h` for tokens and in vault.hcl. The leader's value applies.
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
-vault_mode: Whether a cluster that this node initializes starts in [Vault mode](vault-mode.md). It has no effect on an existing cluster.
-strict_rules: Whether a cluster that this node initializes keeps the stricter [rules for lists and templates](vault-mode.md#strict-rules) in Vault mode. It has no effect on an existing cluster.
+vault_mode: Whether a cluster that this node initializes has [Vault mode](vault-mode.md); it does if the setting is omitted. It does not switch an existing cluster. An explicit `true` also makes the node use [`HTTPS_PROXY`](../operations/configure.md#outbound-proxy).
+strict_rules: Whether a cluster that this node initializes keeps the stricter [rules for lists and templates](vault-mode.md); it does if the setting is omitted, unless `vault_mode` is false. It has no effect on an existing cluster.
 strict_requests: Whether a cluster that this node initializes rejects [doubtful spellings](strict-requests.md). It has no effect on an existing cluster.
 plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
 plugin_directory: The directory of [binary plugins](../operations/plugins.md). Without it, none runs.

@@ -48,7 +48,7 @@ _SETTINGS = (
     click.option(
         "--trim-request-trailing-slashes/--no-trim-request-trailing-slashes",
         default=None,
-        help="In Vault mode, accept KV writes to a path that ends in a slash.",
+        help="Accept KV writes to a path that ends in a slash.",
     ),
     click.option(
         "--allowed-managed-keys", metavar="NAME", multiple=True, help="A key in the HSM to sign with. Repeatable."

@@ -42,8 +42,13 @@ from holdfast.common.file_kinds import is_file
     "--dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token."
 )
 @click.option("--dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
-@click.option("--dev-vault-mode", is_flag=True, help="With -dev: start in Vault mode, which is recommended.")
-@click.option("--dev-strict-rules", is_flag=True, help="With -dev: keep the stricter policy rules in Vault mode.")
+@click.option("--dev-vault-mode", is_flag=True, default=None, help="With -dev: =false turns Vault mode off.")
+@click.option(
+    "--dev-strict-rules",
+    is_flag=True,
+    default=None,
+    help="With -dev: =false selects Vault's rules for lists and templates.",
+)
 @click.option("--dev-strict-requests", is_flag=True, help="With -dev: reject what an empty variable may have widened.")
 @click.option("--dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @click.option(
@@ -69,8 +74,11 @@ def server(app: App, /, port: int | None, **flags: Any) -> None:
         raise LocalError("specify either -dev for a development node or -config=FILE for a production node.")
     if port is not None and not flags["dev_listen_address"]:
         flags["dev_listen_address"] = f"127.0.0.1:{port}"
-    if not flags["config"] and app.follows(Difference.DEV_SERVER):
-        flags["dev_vault_mode"] = True
+    if not flags["config"] and flags["dev_strict_rules"] is None and app.follows(Difference.DEV_SERVER):
+        flags["dev_strict_rules"] = False
+    for name in ("dev_vault_mode", "dev_strict_rules"):  # on by default, so `false` must be passed on
+        if flags[name] is False:
+            flags[name] = "false"
     arguments = ["server"]
     for name, values in flags.items():
         option = f"--{name.replace('_', '-')}"

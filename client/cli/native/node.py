@@ -65,7 +65,7 @@ class NativeNode(Dialect):
         elif result.vault_mode is not None:
             lines += [
                 "",
-                "Vault mode is off. For policies and tools written for Vault, see `holdfast operator vault-mode`.",
+                "Vault mode is off. For policies written for Vault, see `holdfast operator vault-mode`.",
             ]
         self.app.show(value, lambda: "\n".join(lines))
 

@@ -16,9 +16,9 @@ _dry_run_option = click.option("--dry-run", is_flag=True, help="Only show what w
 
 @click.group("vault-mode", cls=Group, context_settings=SETTINGS)
 def vault_mode() -> None:
-    """Show or change Vault mode, in which the cluster uses Vault's rules and defaults.
+    """Show or change Vault mode, in which policies, roles and mounts permit what they do in Vault.
 
-    The mode is recommended. Many of its changes apply only to Vault's HTTP API, and some differences from Vault remain.
+    A new cluster has the mode. An upgraded or restored cluster keeps its setting.
 
     \b
     Examples:

@@ -306,7 +306,7 @@ async def _write_config(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def _issuer_response(ctx: HandlerContext, issuer: str | None) -> Response:
-    return Response(warnings=(_ISSUER_WARNING,) if issuer and ctx.like_vault else ())
+    return Response(warnings=(_ISSUER_WARNING,) if issuer and ctx.vault_api else ())
 
 
 # --- keys

@@ -24,7 +24,7 @@ from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _TOKEN: Mapping[str, Field] = {
-    "token": Text("Identity token to verify. It is required, except in Vault mode.", bytes_max=65_536, secret=True),
+    "token": Text("Identity token to verify. It is required, except on Vault's API.", bytes_max=65_536, secret=True),
     "client_id": Text("Expected audience of the token. If omitted, any audience is accepted."),
 }
 
@@ -106,7 +106,7 @@ async def _role_keys(store: Store) -> list[Key]:
 
 
 async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
-    if not ctx.data["token"] and not ctx.like_vault:
+    if not ctx.data["token"] and not ctx.vault_api:
         raise InvalidArgument("token is missing: identity token to verify.", field="token")
     store, client_id = Store(view), ctx.data["client_id"]
     expected = {"audience": client_id} if client_id else {}

@@ -49,7 +49,7 @@ VAULT_DEFAULTS: Mapping[str, Any] = {
     "userfilter": USERS,
     "groupfilter": GROUPS,
 }
-"""The defaults of a new configuration that differ in Vault mode."""
+"""The defaults of a new configuration that differ on Vault's API."""
 
 _SINCE_0_3 = (
     "tls_min_version",
@@ -203,7 +203,7 @@ async def updated_endpoint[E: "LdapEndpoint"](
     """
     sent, level = {name: value for name, value in ctx.data.items() if value is not None}, await view.feature_level()
     if isinstance(before, type):
-        sent = {**(VAULT_DEFAULTS if ctx.like_vault else {}), **sent}
+        sent = {**(VAULT_DEFAULTS if ctx.vault_api else {}), **sent}
         sent.setdefault("dereference_aliases", "never" if compatibility.applies_ldap_alias_setting(level) else None)
     if not sent.get("dereference_aliases") and not compatibility.applies_ldap_alias_setting(level):
         sent["dereference_aliases"] = None

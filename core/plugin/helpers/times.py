@@ -8,11 +8,6 @@ LONGEST_TTL_S = 768 * 3600
 """The default maximum TTL of tokens and leases: 32 days, as in Vault."""
 
 
-def system_default_ttl_s(configured_s: int, longest_s: int, *, vault_mode: bool) -> int:
-    """Return the system's default TTL, or 0 for none. In Vault, a mount's maximum does not raise the default."""
-    return configured_s or (longest_s if vault_mode else 0)
-
-
 def rfc3339(moment: datetime) -> str:
     """Format an aware datetime as RFC 3339 in UTC with nine fractional digits: "2026-03-22T02:24:06.945319000Z"."""
     if moment.tzinfo is None:

@@ -52,7 +52,7 @@ async def _random(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: 
 
 
 async def _hash(ctx: HandlerContext, view: StorageView, *, requires_input: bool) -> Response:  # noqa: ARG001
-    if requires_input and ctx.like_vault and ctx.data["input"] is None:
+    if requires_input and ctx.vault_api and ctx.data["input"] is None:
         raise InvalidArgument("input missing: send the data to hash, in base64", field="input")
     algorithm = ctx.fields.get("name") or ctx.data["algorithm"] or "sha2-256"
     if algorithm not in _HASHES:
@@ -71,7 +71,7 @@ _COUNT_OR_SOURCE = {"count": "Number of bytes to generate, or an entropy source.
 
 
 def tool_paths(*, requires_input: bool = False) -> tuple[PathSpec, ...]:
-    """Return the paths. requires_input: in Vault mode, `hash` rejects a request without `input`."""
+    """Return the paths. requires_input: on Vault's API, `hash` rejects a request without `input`."""
     digest = {
         Operation.UPDATE: OperationSpec(
             partial(_hash, requires_input=requires_input), "Hash the input data.", _HASH, serialize=False, reads=True

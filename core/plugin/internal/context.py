@@ -215,7 +215,6 @@ class HandlerContext(msgspec.Struct, frozen=True):
     effects: the effects that the operation declares.
     check_effect: implements `authorize` and `permits`; None outside a node, where only `allows` is consulted.
     longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
-    default_ttl_s: the system's default TTL in seconds, which Vault mode may imply; 0 if there is none.
     mount_ttl_s: the configured default TTL in seconds: the mount's, else the system's; 0 if neither is set.
     mount_max_ttl_s: the mount's maximum TTL in seconds; 0 if unset.
     api_url: the URL that this node advertises to clients; empty outside a node.
@@ -250,12 +249,15 @@ class HandlerContext(msgspec.Struct, frozen=True):
     effects: Sequence[RouteEffect] = ()
     check_effect: CheckEffect | None = None
     default_ttl_s: int = 0
+    """The system's default TTL, else its maximum. As in Vault, a mount's higher maximum does not raise it."""
+    token_ttl_s: int = 0
+    """The same for tokens, which get at most 32 days unless a default TTL is configured."""
     api_url: str = ""
     delegate: Delegate | None = None
     mount_uuid: str = ""
     """The mount's UUID; empty outside a request."""
     vault_mode: bool = False
-    """Whether the cluster is in Vault mode. Rights depend on this, and responses on `like_vault`."""
+    """Whether the cluster is in Vault mode. Only the rows of `core/vault_mode/changes.py` depend on it."""
     moved_from: Scope | None = None
     """The namespace that the client named, if `scope` is that of a credential instead. For the core's own engines."""
     find_list_filter: Callable[[str], Awaitable[EntryFilter | None]] = _no_list_filter
@@ -286,7 +288,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
 
     @property
     def like_vault(self) -> bool:
-        """Whether the response must be Vault's where release 0.3.0 documented another one."""
+        """Whether a row of Vault mode that covers only Vault's API applies to this request."""
         return self.vault_mode and self.vault_api
 
     async def authorize(

@@ -111,7 +111,7 @@ class OperationSpec:
     delegates: bool = False
     optional_lockout: Callable[[HandlerContext], str] | None = None
     vault_fields: Mapping[str, Field] | None = None
-    """Replaces `fields` on Vault's API in Vault mode, where Vault validates the same parameters differently."""
+    """Replaces `fields` on Vault's API, where Vault validates the same parameters differently."""
     presentation: Presentation = field(default_factory=Presentation)
     read_batch: BatchHandler | None = None
     """Serves the usual cases of this READ for many clients at once (`batch_reads.py`). For built-in engines only."""
@@ -157,7 +157,7 @@ class PathSpec:
     token_optional: bool = False
     """In Vault mode, a request without a token is served as on an `unauthenticated` path. Only with `every_token`."""
     null_clears: bool = False
-    """In Vault mode, null in a write clears a parameter (`Field.null_value`). Set it on the path of a stored object."""
+    """On Vault's API, null in a write clears what restricts nothing. Set it on the path of a stored object."""
     label: str = ""
     """The title of a list or a setting, if the one that `labels.path_label` derives from the pattern is not clear."""
 

@@ -1,4 +1,4 @@
-"""The kinds of rejection within an error class, as the `details` of an error. Vault mode selects statuses by them.
+"""The kinds of rejection within an error class, as the `details` of an error. Vault's API selects statuses by them.
 
 They are not subclasses, because a released client would not recognize a new class on the wire.
 """

@@ -37,7 +37,7 @@ autoUnseal:
 # The `initialize` section of node.yaml, with which a new cluster initializes and configures itself. Needs autoUnseal.
 initialize: {}
 
-# Further node.yaml settings, merged over those of the chart. Choose vault_mode (default false) before initialization.
+# Further node.yaml settings, merged over those of the chart.
 config: {}
 extraSecrets: []  # names of Secrets, each mounted at /etc/holdfast/secrets/NAME
 extraEnv: []

@@ -129,11 +129,15 @@ class Running:
 
 @contextlib.contextmanager
 def started_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[LocalCluster]:
-    """Yield an uninitialized cluster in a temporary folder. `prepare` may change its files before it starts."""
+    """Yield an uninitialized cluster in a temporary folder. `prepare` may change its files before it starts.
+
+    Unless it does, the cluster is initialized without Vault mode and `strict_rules`.
+    """
     with (
         tempfile.TemporaryDirectory(prefix="holdfast-test-") as folder,
         LocalCluster.create(Path(folder), count) as cluster,
     ):
+        configured(vault_mode=False, strict_rules=False)(cluster)
         prepare(cluster)
         cluster.start()
         cluster.wait_listening()

@@ -29,8 +29,8 @@ async def test_mounts_are_listed_without_a_token_only_in_vault_mode() -> None:
             await node.ask("read", f"sys/internal/ui/{path}", token=token)
 
 
-@pytest.mark.mode_difference("quota settings", "reported settings")
-async def test_settings_read_back_as_in_vault_only_in_vault_mode(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_settings_read_back_as_in_vault_only_on_vaults_api(vault_api: bool) -> None:
     node = await CoreNode().bootstrap()
 
     async def configure(path: str, /, **data: Any) -> Any:
@@ -39,13 +39,17 @@ async def test_settings_read_back_as_in_vault_only_in_vault_mode(applies: bool) 
 
     await configure("sys/quotas/config", enable_rate_limit_audit_logging=True)
     config = await configure("sys/quotas/config", rate_limit_exempt_paths=["a"])
-    assert config["enable_rate_limit_audit_logging"] is not applies
+    assert config["enable_rate_limit_audit_logging"] is True
     quota = await configure("sys/quotas/rate-limit/a", rate=5, path="secret")
-    assert quota["path"] == ("secret/" if applies else "secret")
+    assert quota["path"] == ("secret/" if vault_api else "secret")
+    assert (await configure("sys/quotas/rate-limit/a", rate=6))["path"] == quota["path"]
+    assert (await configure("sys/quotas/rate-limit/a", rate=6, path=""))["path"] == ""
+    await configure("sys/quotas/lease-count/a", max_leases=5, path="secret/")
+    assert (await configure("sys/quotas/lease-count/a", max_leases=6))["path"] == "secret/"
     await node.ask("update", "sys/auth/userpass")
     tuning = await configure("sys/auth/userpass/tune", max_lease_ttl=60, user_lockout_config={"lockout_threshold": 3})
     reported = tuning["default_lease_ttl"] > 60, "options" not in tuning, tuning["user_lockout_duration"] == 0
-    assert reported == (applies,) * 3
+    assert reported == (vault_api,) * 3
 
 
 async def test_entities_are_counted_in_all_namespaces() -> None:

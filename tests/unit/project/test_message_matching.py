@@ -24,7 +24,7 @@ EXCEPTIONS = {
     # A protocol fixes the text: RFC 8628's codes, Vault's warning about ignored parameters, and released errors.
     "client/cli/login/browser.py:_log_in_by_device_code",
     "client/cli/operator/unsent.py:_send_detailed",
-    "gateways/vault/vault_mode.py:_has_only_advice",
+    "gateways/vault/adaptations.py:_has_only_advice",
     "server/members/forwarding.py:_request",
     # These only avoid printing the same text twice.
     "client/cli/output/errors.py:_is_shown",

@@ -1,9 +1,9 @@
-"""The differences of Vault mode that a client sees on a real node, in both modes and through each API."""
+"""How the two APIs and the two modes differ for a client of a real node."""
 
 import base64
 import itertools
 from collections.abc import Iterator
-from contextlib import closing, nullcontext
+from contextlib import closing
 from typing import Any
 
 import pysequoia
@@ -48,11 +48,12 @@ def submit_shares(api: Api, running: Running, path: str, nonce: str) -> Any:
     return next(response for response in responses if response.get("complete"))
 
 
-@pytest.mark.mode_difference("default TTL")
-def test_lease_without_a_ttl_in_a_mount_with_a_high_maximum(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+@pytest.mark.usefixtures("vault_api")
+def test_lease_without_a_ttl_in_a_mount_with_a_high_maximum(api: Api) -> None:
     mount = enable(api, "ssh", config={"max_lease_ttl": "8760h"})
     api.write(f"{mount}/roles/otp", key_type="otp", default_user="ops", cidr_list="10.0.0.0/8")
-    assert api.write(f"{mount}/creds/otp", ip="10.0.0.1")["lease_duration"] == (768 if applies else 8760) * 3600
+    assert api.write(f"{mount}/creds/otp", ip="10.0.0.1")["lease_duration"] == 768 * 3600
 
 
 @pytest.mark.mode_difference("token renewal")
@@ -66,43 +67,43 @@ def test_renewal_after_the_roles_policies_changed(api: Api, applies: bool) -> No
     assert api.read("auth/token/lookup-self", token=token)["policies"] == ["default", "first"]
 
 
-@pytest.mark.mode_difference("results in sys/")
-def test_status_of_system_operations(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_status_of_system_operations(api: Api, vault_api: bool) -> None:
     for path in ("sys/rotate", "sys/leases/revoke-prefix/auth/token/create/absent"):
-        assert status(api, "POST", path) == (204 if applies else 200)
-    assert status(api, "GET", "sys/rekey/verify") == (400 if applies else 200)
+        assert status(api, "POST", path) == (204 if vault_api else 200)
+    assert status(api, "GET", "sys/rekey/verify") == (400 if vault_api else 200)
 
 
-@pytest.mark.mode_difference("unset lists and maps")
-def test_list_that_a_role_never_had(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_list_that_a_role_never_had(api: Api, vault_api: bool) -> None:
     role = f"auth/token/roles/app-{next(NUMBERS)}"
     api.write(role)
-    assert api.read(role)["allowed_entity_aliases"] == (None if applies else [])
+    assert api.read(role)["allowed_entity_aliases"] == (None if vault_api else [])
 
 
-@pytest.mark.mode_difference("cancelling a rekey")
-def test_cancelling_a_rekey_without_its_nonce(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_cancelling_a_rekey_without_its_nonce(api: Api, vault_api: bool) -> None:
     nonce = api.write("sys/rekey/init", **SPLIT)["nonce"]
     api.request("DELETE", "sys/rekey/init")
-    assert api.call("GET", "sys/rekey/init")["started"] is applies
+    assert api.call("GET", "sys/rekey/init")["started"] is vault_api
     api.request("DELETE", "sys/rekey/init", {"nonce": nonce})
 
 
-@pytest.mark.mode_difference("key shares")
-def test_encoding_of_new_unseal_keys(api: Api, running: Running, applies: bool) -> None:
+@pytest.mark.each_api
+def test_encoding_of_new_unseal_keys(api: Api, running: Running, vault_api: bool) -> None:
     rekeyed = submit_shares(api, running, "sys/rekey/update", api.write("sys/rekey/init", **SPLIT)["nonce"])
     running.shares = rekeyed["keys"]
     (encoded,) = rekeyed["keys_base64"]
-    assert encoded.startswith("hfs1.") is not applies
-    assert rekeyed["keys"] == [base64.b64decode(encoded).hex() if applies else encoded]
+    assert encoded.startswith("hfs1.") is not vault_api
+    assert rekeyed["keys"] == [base64.b64decode(encoded).hex() if vault_api else encoded]
 
 
-@pytest.mark.mode_difference("OpenPGP messages")
-def test_encoding_of_an_encrypted_root_token(api: Api, running: Running, applies: bool) -> None:
+@pytest.mark.each_api
+def test_encoding_of_an_encrypted_root_token(api: Api, running: Running, vault_api: bool) -> None:
     certificate = pysequoia.Tsk.generate(user_ids=["Holder <holder@example.test>"]).extract_certificate()
     nonce = api.write("sys/generate-root/attempt", pgp_key=base64.b64encode(bytes(certificate)).decode())["nonce"]
     message = submit_shares(api, running, "sys/generate-root/update", nonce)["encoded_token"]
-    assert base64.b64decode(message, validate=True) if applies else message.startswith("-----BEGIN PGP MESSAGE")
+    assert base64.b64decode(message, validate=True) if vault_api else message.startswith("-----BEGIN PGP MESSAGE")
 
 
 @pytest.mark.mode_difference("mounts without a token")
@@ -110,11 +111,11 @@ def test_listing_mounts_without_a_token(api: Api, applies: bool) -> None:
     assert api.request("GET", "sys/internal/ui/mounts", token="").status_code == (200 if applies else 403)
 
 
-@pytest.mark.mode_difference("empty path segments")
-def test_path_with_an_empty_segment(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_path_with_an_empty_segment(api: Api, vault_api: bool) -> None:
     api.write("secret/data/app", data={"a": "b"})
     response = api.request("GET", "secret/data//app")
-    assert [step.status_code for step in (*response.history, response)] == ([307, 200] if applies else [400])
+    assert [step.status_code for step in (*response.history, response)] == ([307, 200] if vault_api else [400])
 
 
 def create_reader(api: Api, pattern: str) -> str:
@@ -124,63 +125,60 @@ def create_reader(api: Api, pattern: str) -> str:
     return api.request("POST", "auth/token/create", {"policies": [name]}).json()["auth"]["client_token"]
 
 
-@pytest.mark.mode_difference("HEAD requests", through=("vault",))
-def test_head_request_after_a_cached_read(api: Api, applies: bool) -> None:
+def test_head_request_after_a_cached_read(api: Api) -> None:
     api.write("secret/data/app", data={"a": "b"})
     token = create_reader(api, "secret/data/*")
     statuses = [api.request(method, "secret/data/app", token=token).status_code for method in ("GET", "GET", "HEAD")]
-    assert statuses == [200, 200, 403 if applies else 200]
-    assert status(api, "HEAD", "secret/data/app") == (405 if applies else 200)
+    assert statuses == [200, 200, 403]
+    assert status(api, "HEAD", "secret/data/app") == 405
     assert status(api, "HEAD", "sys/health") == 200
 
 
-@pytest.mark.mode_difference("trailing slash")
-def test_read_with_a_trailing_slash_after_a_cached_read(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_read_with_a_trailing_slash_after_a_cached_read(api: Api, vault_api: bool) -> None:
     for path in ("secret/data/app", f"{enable(api, 'kv')}/app", "cubbyhole/app"):
         api.write(path, data={"a": "b"})
         query = "?version=1" if "/data/" in path or current_api() == "vault" else ""  # gRPC rejects unknown parameters
         statuses = [status(api, "GET", path + end) for end in ("", "", "/", f"/{query}")]
-        assert statuses == [200, 200, *[404 if applies else 200] * 2]
+        assert statuses == [200, 200, *[404 if vault_api else 200] * 2]
     tokens = [create_reader(api, pattern) for pattern in ("secret/data/app/*", "secret/data/app")]
     statuses = [api.request("GET", "secret/data/app/", token=token).status_code for token in tokens]
-    assert statuses == ([404, 403] if applies else [403, 200])
+    assert statuses == ([404, 403] if vault_api else [403, 200])
     assert status(api, "GET", "secret/metadata/app/") == 200
 
 
-@pytest.mark.mode_difference("trailing slash")
-def test_deletion_with_a_trailing_slash(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_deletion_with_a_trailing_slash(api: Api, vault_api: bool) -> None:
     for path in ("secret/data/folder", f"{enable(api, 'kv')}/folder", "cubbyhole/folder"):
         api.write(path, data={"a": "b"})
-        assert status(api, "DELETE", f"{path}/") == (404 if applies and "/data/" in path else 204)
-        assert ('"a"' in api.request("GET", path).text) is applies
+        assert status(api, "DELETE", f"{path}/") == (404 if vault_api and "/data/" in path else 204)
+        assert ('"a"' in api.request("GET", path).text) is vault_api
     assert api.request("DELETE", "secret/data/folder/", token=create_reader(api, "secret/*")).status_code == 403
 
 
-@pytest.mark.mode_difference("invalid UTF-8", through=("vault",))
+@pytest.mark.both_modes
 @pytest.mark.parametrize("values", [1, 5000], ids=["small", "parsed in a thread"])
-def test_body_with_invalid_bytes(api: Api, running: Running, applies: bool, values: int) -> None:
+def test_body_with_invalid_bytes_is_rejected(api: Api, running: Running, values: int) -> None:
     body = b'{"a": "caf\xe9 \xe2\x82", "b": [%b0]}' % (b"0," * values)
     options = {"headers": {"X-Vault-Token": api.token}, "verify": str(running.cluster.ca_file)}
-    response = requests.post(f"{api.url}/v1/cubbyhole/latin", body, timeout=60, **options)
-    assert response.status_code == (204 if applies else 400)
-    assert not applies or api.read("cubbyhole/latin")["a"] == "caf\ufffd \ufffd\ufffd"
+    assert requests.post(f"{api.url}/v1/cubbyhole/latin", body, timeout=60, **options).status_code == 400
+    assert status(api, "GET", "cubbyhole/latin") == 404
 
 
-@pytest.mark.mode_difference("invalid UTF-8", through=("grpc",))
-def test_grpc_message_with_invalid_bytes(api: GrpcApi, applies: bool) -> None:
+def test_grpc_message_with_invalid_bytes_is_rejected(running: Running) -> None:
     call = logical.write("cubbyhole/latin", None)
     call.request.data = b'{"a": "caf\xe9"}'
-    with nullcontext() if applies else pytest.raises(errors.InvalidArgument):
-        api.client.logical._run(call)
+    with running.client() as client, pytest.raises(errors.InvalidArgument):
+        client.logical._run(call)
 
 
-@pytest.mark.mode_difference("warnings about settings")
-def test_write_of_an_insecure_setting(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_write_of_an_insecure_setting(api: Api, vault_api: bool) -> None:
     path = f"{enable(api, 'auth/ldap')}/config"
     config = {"url": "ldaps://127.0.0.1:1", "userdn": "dc=example", "insecure_tls": True}
     response = api.request("POST", path, config)
-    assert response.status_code == (204 if applies else 200)
-    assert "insecure_tls" in (response.headers["X-Holdfast-Warnings"] if applies else response.text)
+    assert response.status_code == (204 if vault_api else 200)
+    assert "insecure_tls" in (response.headers["X-Holdfast-Warnings"] if vault_api else response.text)
     assert path in str(api.read("sys/diagnostics"))
     assert Api.request(api, "POST", path, config | {"misspelled": "a"}).status_code == 200
 
@@ -194,82 +192,84 @@ def test_batch_may_be_larger_than_a_secret(api: Api) -> None:
     assert status(api, "POST", "cubbyhole/large", batch_input=rows) == 400
 
 
-@pytest.mark.mode_difference("loggers")
-def test_unknown_logger(api: Api, applies: bool) -> None:
-    assert status(api, "GET", "sys/loggers/absent") == (200 if applies else 404)
-    assert status(api, "POST", "sys/loggers/absent", level="debug") == (400 if applies else 404)
+@pytest.mark.each_api
+def test_unknown_logger(api: Api, vault_api: bool) -> None:
+    assert status(api, "GET", "sys/loggers/absent") == (200 if vault_api else 404)
+    assert status(api, "POST", "sys/loggers/absent", level="debug") == (400 if vault_api else 404)
 
 
-@pytest.mark.mode_difference("`sys/metrics` in JSON")
-def test_counters_have_a_rate_only_for_an_interval(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_counters_have_a_rate_only_for_an_interval(api: Api, vault_api: bool) -> None:
     counters = eventually(lambda: api.call("GET", "sys/metrics")["Counters"], "requests are counted")
-    assert {"Rate" in counter for counter in counters} == {applies}
+    assert {"Rate" in counter for counter in counters} == {vault_api}
 
 
-@pytest.mark.mode_difference("`sys/step-down`")
-def test_step_down_of_the_only_node(api: Api, applies: bool) -> None:
-    assert status(api, "POST", "sys/step-down") == (204 if applies else 400)
+@pytest.mark.each_api
+def test_step_down_of_the_only_node(api: Api, vault_api: bool) -> None:
+    assert status(api, "POST", "sys/step-down") == (204 if vault_api else 400)
     assert api.call("GET", "sys/leader")["is_self"]
 
 
-@pytest.mark.mode_difference("KV mounts")
-def test_implied_kv_version(api: Api, applies: bool) -> None:
-    assert api.read(f"sys/mounts/{enable(api, 'kv')}")["options"] == ({} if applies else {"version": "1"})
+@pytest.mark.each_api
+def test_implied_kv_version(api: Api, vault_api: bool) -> None:
+    assert api.read(f"sys/mounts/{enable(api, 'kv')}")["options"] == ({} if vault_api else {"version": "1"})
 
 
-@pytest.mark.mode_difference("KV metadata")
-def test_author_of_an_undelete_that_changes_nothing(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+@pytest.mark.usefixtures("vault_api")
+def test_author_of_an_undelete_that_changes_nothing(api: Api) -> None:
     mount = enable(api, "kv-v2")
     api.write(f"{mount}/data/app", data={"a": "b"})
     before = api.read(f"{mount}/metadata/app")["last_updated_by"]
     token = api.write("auth/token/create", display_name="other")["auth"]["client_token"]
     api.call("POST", f"{mount}/undelete/app", {"versions": [2]}, token=token)
-    assert (api.read(f"{mount}/metadata/app")["last_updated_by"] != before) is applies
+    assert api.read(f"{mount}/metadata/app")["last_updated_by"] != before
 
 
-@pytest.mark.mode_difference("Defaults of auth methods")
-def test_defaults_of_approle_radius_and_jwt(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_defaults_of_approle_radius_and_jwt(api: Api, vault_api: bool) -> None:
     role = f"{enable(api, 'auth/approle')}/role/app"
     api.write(role)
     secret_id = api.write(f"{role}/secret-id")["data"]["secret_id"]
     expiration = api.write(f"{role}/secret-id/lookup", secret_id=secret_id)["data"]["expiration_time"]
-    assert expiration == ("0001-01-01T00:00:00Z" if applies else None)
+    assert expiration == ("0001-01-01T00:00:00Z" if vault_api else None)
     radius = f"{enable(api, 'auth/radius')}/config"
     api.write(radius, host="127.0.0.1", secret="shared")
-    assert api.read(radius)["read_timeout"] == (10 if applies else 5)
-    assert status(api, "GET", f"{enable(api, 'auth/jwt')}/config") == (404 if applies else 200)
+    assert api.read(radius)["read_timeout"] == (10 if vault_api else 5)
+    assert status(api, "GET", f"{enable(api, 'auth/jwt')}/config") == (404 if vault_api else 200)
 
 
-@pytest.mark.mode_difference("Omitted role parameters")
-def test_write_that_omits_bound_claims_type(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_write_that_omits_bound_claims_type(api: Api, vault_api: bool) -> None:
     role = f"{enable(api, 'auth/jwt')}/role/app"
     required = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "app"}
     api.write(role, **required, bound_claims_type="glob")
     api.write(role, **required)
-    assert api.read(role)["bound_claims_type"] == ("string" if applies else "glob")
+    assert api.read(role)["bound_claims_type"] == ("string" if vault_api else "glob")
 
 
-@pytest.mark.mode_difference("LDAP defaults")
-def test_defaults_of_an_ldap_configuration(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_defaults_of_an_ldap_configuration(api: Api, vault_api: bool) -> None:
     path = f"{enable(api, 'auth/ldap')}/config"
     api.write(path, url="ldaps://127.0.0.1:1", userdn="dc=example")
     config = api.read(path)
-    assert (config["request_timeout"], config["tls_max_version"]) == ((90, "tls12") if applies else (10, "tls13"))
-    assert bool(config["groupfilter"]) is applies
+    assert (config["request_timeout"], config["tls_max_version"]) == ((90, "tls12") if vault_api else (10, "tls13"))
+    assert bool(config["groupfilter"]) is vault_api
 
 
-@pytest.mark.mode_difference("Omitted configuration parameters")
-def test_write_that_omits_the_username_template(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+@pytest.mark.usefixtures("vault_api")
+def test_write_that_omits_the_username_template(api: Api) -> None:
     path = f"{enable(api, 'aws')}/config/root"
     api.write(path, access_key="a", secret_key="b", username_template="app-{{random 20}}")
     api.write(path, access_key="a", secret_key="b")
-    assert (api.read(path)["username_template"] == "app-{{random 20}}") is not applies
+    assert api.read(path)["username_template"] == "app-{{random 20}}"
 
 
-@pytest.mark.mode_difference("Responses of cloud and directory plug-ins")
+@pytest.mark.each_api
 @pytest.mark.parametrize(("method", "path"), [("gcp", "config"), ("ldap", "config"), ("github", "map/teams/ops")])
-def test_read_of_an_unwritten_object(api: Api, method: str, path: str, applies: bool) -> None:
-    assert status(api, "GET", f"{enable(api, f'auth/{method}')}/{path}") == (200 if applies else 404)
+def test_read_of_an_unwritten_object(api: Api, method: str, path: str, vault_api: bool) -> None:
+    assert status(api, "GET", f"{enable(api, f'auth/{method}')}/{path}") == (200 if vault_api else 404)
 
 
 @pytest.mark.mode_difference("Kubernetes engine")
@@ -278,22 +278,22 @@ def test_kubernetes_configuration_without_a_token(api: Api, applies: bool) -> No
     assert response.ok if applies else "Vault mode" in response.text
 
 
-@pytest.mark.mode_difference("transit")
-def test_hmac_key_without_a_size_and_a_missing_certificate_chain(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_hmac_key_without_a_size_and_a_missing_certificate_chain(api: Api, vault_api: bool) -> None:
     mount = enable(api, "transit")
     api.write(f"{mount}/keys/ec", type="ecdsa-p256")
-    assert api.request("POST", f"{mount}/keys/mac", {"type": "hmac"}).ok is not applies
-    assert api.request("GET", f"{mount}/export/certificate-chain/ec").ok is not applies
+    assert api.request("POST", f"{mount}/keys/mac", {"type": "hmac"}).ok is not vault_api
+    assert api.request("GET", f"{mount}/export/certificate-chain/ec").ok is not vault_api
 
 
-@pytest.mark.mode_difference("`listing_visibility`")
-def test_unset_listing_visibility(api: Api, applies: bool) -> None:
+@pytest.mark.each_api
+def test_unset_listing_visibility(api: Api, vault_api: bool) -> None:
     mounts: list[dict[str, Any]] = [*api.read("sys/mounts").values(), *api.read("sys/auth").values()]
     mounts += map(api.read, ("sys/mounts/secret", "sys/auth/token", "sys/internal/ui/mounts/secret"))
     mounts += api.read("sys/internal/ui/mounts")["secret"].values()
     settings = [mount["config"] for mount in mounts if "config" in mount]
     settings += map(api.read, ("sys/mounts/secret/tune", "sys/auth/token/tune"))
-    assert {one.get("listing_visibility") for one in settings} == {None if applies else ""}
+    assert {one.get("listing_visibility") for one in settings} == {None if vault_api else ""}
 
 
 @pytest.mark.vault_mode(True)

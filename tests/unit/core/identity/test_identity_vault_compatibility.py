@@ -132,36 +132,44 @@ async def test_a_provider_uses_the_configured_issuer_only_without_vault_mode(app
     assert issuer == f"https://{'node' if applies else 'id'}.example.test/v1/identity/oidc/provider/default"
 
 
-@pytest.mark.mode_difference(
-    "omitted token", "renewal without an increment", "token responses", "entities, groups and aliases", "OIDC issuers"
-)
-async def test_responses_change_only_on_vaults_api_in_vault_mode(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_token_and_oidc_responses_depend_on_the_api(vault_api: bool) -> None:
     node = await CoreNode().bootstrap()
 
     async def send(path: str, operation: str = "update", /, **data: Any) -> Response:
         return await node.core.handle(node.request(operation, path, data))
 
     token = await node.token_by("auth/token/create", {"policies": "default", "ttl": "1h", "num_uses": 5})
-    assert ("last_renewal_time" in (await send("auth/token/lookup", token=token)).data) is not applies
+    assert ("last_renewal_time" in (await send("auth/token/lookup", token=token)).data) is not vault_api
     await node.auth("auth/token/renew-self", {"increment": "3h"}, token=token)
     auth = (await send("auth/token/renew", token=token)).auth
-    assert (round(auth["lease_duration"] / 3600), auth["num_uses"]) == ((3, 5) if applies else (1, 4))
+    assert (round(auth["lease_duration"] / 3600), auth["num_uses"]) == ((3, 5) if vault_api else (1, 4))
     await send("auth/token/roles/r", allowed_policies="a", token_period=60, token_bound_cidrs="10.1.0.1/32")
     bound = await send("auth/token/lookup", token=(await send("auth/token/create/r")).auth["client_token"])
-    assert bound.data["bound_cidrs"] == ["10.1.0.1" if applies else "10.1.0.1/32"]
-    assert (await send("auth/token/roles/r", "read")).data["period"] == (0 if applies else 60)
-    with pytest.raises(InvalidArgument if applies else PermissionDenied):
+    assert bound.data["bound_cidrs"] == ["10.1.0.1" if vault_api else "10.1.0.1/32"]
+    assert (await send("auth/token/roles/r", "read")).data["period"] == (0 if vault_api else 60)
+    with pytest.raises(InvalidArgument if vault_api else PermissionDenied):
         await send("auth/token/create/r", policies="b")
-    assert ((await send("auth/token/tidy")).status == 202) is applies
-    assert bool((await send("identity/oidc/config", issuer="https://id.example.test")).warnings) is applies
+    assert ((await send("auth/token/tidy")).status == 202) is vault_api
+    assert bool((await send("identity/oidc/config", issuer="https://id.example.test")).warnings) is vault_api
+    with nullcontext() if vault_api else pytest.raises(InvalidArgument, match="token is missing"):
+        await send("identity/oidc/introspect")
+    for data in ({}, {"token": ""}):  # a service that validates its callers' tokens must not get its own
+        with pytest.raises(InvalidArgument, match="token is missing"):
+            await send("auth/token/lookup", **data)
+
+
+@pytest.mark.mode_difference("entities, groups and aliases")
+async def test_identity_responses_change_only_on_vaults_api_in_vault_mode(applies: bool) -> None:
+    node = await CoreNode().bootstrap()
+
+    async def send(path: str, operation: str = "update", /, **data: Any) -> Response:
+        return await node.core.handle(node.request(operation, path, data))
 
     alias = {"name": "ops", "mount_accessor": (await node.ask("read", "sys/auth/token"))["accessor"]}
     for kind in ("entity/name/Ann", "group/name/Ops", "entity-alias"):
         written = [await send(f"identity/{kind}", **(alias if "alias" in kind else {})) for _ in range(2)]
         assert [one.data is None for one in written] == [False, applies]
-    for path in ("auth/token/lookup", "identity/oidc/introspect"):
-        with nullcontext() if applies else pytest.raises(InvalidArgument, match="token is missing"):
-            await send(path)
     await send("identity/group-alias", **alias)
     with nullcontext() if applies else pytest.raises(NotFound):
         await send("identity/entity/name/ann", "read")

@@ -4,38 +4,10 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode, RecordingAuditDevice
-from support.node.feature_levels import set_level
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.request import Response
-from holdfast.core.vault_mode_setting import store_vault_mode
-from holdfast.proto.errors import FailedPrecondition
-from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.transaction import Transaction
-
-MODE = "sys/config/vault-mode"
-
-
-async def test_upgraded_cluster_omits_an_unset_visibility_only_on_request() -> None:
-    node = await CoreNode().bootstrap()
-    txn = Transaction(node.consensus, node.barrier)
-    store_vault_mode(txn, enabled=True, omits_unset=False)
-    await node.consensus.propose(txn.batch(), timeout_s=1)
-    for omitted in (False, True, False):
-        assert (await node.ask("update", MODE, {"enabled": True}))["changes"] == []
-        tuning = await node.ask("read", "sys/mounts/secret/tune", vault_api=True)
-        assert tuning.get("listing_visibility") == (None if omitted else "")
-        changes = (await node.ask("update", MODE, {"enabled": True, "omit_unset": not omitted}))["changes"]
-        assert [change["subject"] for change in changes] == ["`listing_visibility`"]
-
-
-async def test_omitting_an_unset_visibility_needs_feature_level_6() -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_6)
-    with pytest.raises(FailedPrecondition, match="omit_unset"):
-        await node.ask("update", MODE, {"enabled": True, "omit_unset": True})
-    assert await node.ask("read", MODE) == {"enabled": False}
 
 
 async def test_tuning_shows_configured_and_effective_values() -> None:
@@ -136,11 +108,11 @@ async def test_lease_ttl_follows_mount_tuning() -> None:
         assert given.lease_duration_s == expected
 
 
-@pytest.mark.mode_difference("force_no_cache")
-async def test_tuning_with_a_clients_default_keeps_force_no_cache(applies: bool) -> None:
+@pytest.mark.each_api
+async def test_tuning_with_a_clients_default_keeps_force_no_cache(vault_api: bool) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/apps", {"type": "kv", "config": {"force_no_cache": True}})
     await node.ask("update", "sys/mounts/apps/tune", {"default_lease_ttl": "1h", "force_no_cache": False})
-    assert (await node.ask("read", "sys/mounts/apps/tune"))["force_no_cache"] is applies
+    assert (await node.ask("read", "sys/mounts/apps/tune"))["force_no_cache"] is vault_api
     await node.ask("update", "sys/mounts/apps/tune", {"force_no_cache": False})
     assert (await node.ask("read", "sys/mounts/apps/tune"))["force_no_cache"] is False

@@ -23,7 +23,7 @@ from holdfast.core.pipeline.credentials import CREDENTIAL_ROUTES
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.tokens import TokenEntry, global_store, store
-from holdfast.gateways.common.call import VAULT_MODE, Call
+from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.proto.errors import (
     HoldfastError,
@@ -155,7 +155,6 @@ async def send(node: CoreNode, protocol: str, token: str, namespace: str, route:
         path = namespace + path
         namespace = ""
     if protocol.startswith("http"):
-        VAULT_MODE.set(await node.core.inspector.is_vault_mode())
         status, reply = await vault_json_response(
             node.core.handle, "POST", quote(path), body, token=token, namespace=namespace
         )

@@ -101,5 +101,5 @@ def test_a_list_is_null_until_written_only_in_vault_mode(writes, in_vault) -> No
     record = Scoped()
     for scopes in writes:
         record = updated(record, {"scopes": scopes})
-    assert with_nulls(response(record), record, like_vault=True) == {"scopes": in_vault}
-    assert with_nulls(response(record), record, like_vault=False) == {"scopes": in_vault or []}
+    assert with_nulls(response(record), record, vault_api=True) == {"scopes": in_vault}
+    assert with_nulls(response(record), record, vault_api=False) == {"scopes": in_vault or []}

@@ -1,4 +1,4 @@
-"""null in a write: omitted as in 0.3.0, unless Vault mode and the path's declaration make it clear a parameter."""
+"""null in a write counts as omitted, except that Vault's API clears what restricts nothing."""
 
 from contextlib import nullcontext
 from typing import Any
@@ -6,41 +6,67 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 
+from holdfast.auth.approle import ApproleMethod
 from holdfast.common.json_codec import parse_object
 from holdfast.proto.errors import InvalidArgument
 
 
-async def write(node: CoreNode, path: str, data: dict[str, Any], *, vault_api: bool = True) -> None:
-    await node.core.handle(node.request("update", path, data, vault_api=vault_api))
+async def write(node: CoreNode, path: str, data: dict[str, Any]) -> None:
+    await node.core.handle(node.request("update", path, data, vault_api=True))
 
 
-@pytest.mark.parametrize(("vault_mode", "vault_api"), [(False, False), (False, True), (True, False), (True, True)])
+async def read_after_null(path: str, name: str, value: Any) -> Any:
+    node = await CoreNode(methods=[ApproleMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/approle", {"type": "approle"})
+    await write(node, path, {name: value})
+    await write(node, path, {name: None})
+    return (await node.ask("read", path))[name]
+
+
+@pytest.mark.each_api
 @pytest.mark.parametrize(
     ("path", "name", "value"),
     [
-        ("auth/token/roles/app", "allowed_policies", ["app"]),
-        ("auth/token/roles/app", "orphan", True),
+        ("auth/approle/role/app", "token_policies", ["app"]),
         ("identity/entity/name/ada", "metadata", {"team": "web"}),
         ("sys/mounts/secret/tune", "description", "Secrets of applications"),
     ],
 )
-async def test_null_clears_only_on_vaults_api_in_vault_mode(
-    path: str, name: str, value: Any, vault_mode: bool, vault_api: bool
+async def test_null_clears_a_grant_or_a_description_on_vaults_api(
+    path: str, name: str, value: Any, vault_api: bool
 ) -> None:
-    node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
-    await write(node, path, {name: value})
-    await write(node, path, {name: None}, vault_api=vault_api)
-    stored = (await node.ask("read", path))[name]
-    assert not stored if vault_mode and vault_api else stored == value
+    stored = await read_after_null(path, name, value)
+    assert not stored if vault_api else stored == value
 
 
-@pytest.mark.mode_difference("null")
-async def test_null_in_an_action_counts_as_omitted_except_on_vaults_api_in_vault_mode(applies: bool) -> None:
+@pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
+@pytest.mark.parametrize(
+    ("path", "name", "value"),
+    [
+        ("auth/approle/role/app", "secret_id_bound_cidrs", ["10.0.0.0/8"]),
+        ("auth/approle/role/app", "token_bound_cidrs", ["10.0.0.0/8"]),
+        ("auth/approle/role/app", "secret_id_num_uses", 3),
+        ("auth/token/roles/app", "disallowed_policies", ["admin"]),
+        ("auth/token/roles/app", "allowed_policies", ["app"]),
+        ("identity/entity/name/ada", "disabled", True),
+    ],
+)
+async def test_null_keeps_a_restriction(path: str, name: str, value: Any) -> None:
+    assert await read_after_null(path, name, value) == value
+
+
+async def test_null_is_rejected_for_a_switch_that_is_on_by_default() -> None:
+    with pytest.raises(InvalidArgument, match="bind_secret_id must not be null"):
+        await read_after_null("auth/approle/role/app", "bind_secret_id", value=True)
+
+
+@pytest.mark.each_api
+async def test_null_in_an_action_counts_as_omitted_except_on_vaults_api(vault_api: bool) -> None:
     node = await CoreNode().bootstrap()
     auth = await node.auth("auth/token/create", {"policies": ["app"], "renewable": None})
-    assert auth["renewable"] is not applies
-    with pytest.raises(InvalidArgument, match="bytes must not be null") if applies else nullcontext():
+    assert auth["renewable"] is not vault_api
+    with pytest.raises(InvalidArgument, match="bytes must not be null") if vault_api else nullcontext():
         await write(node, "sys/tools/random", {"bytes": None})
     await write(node, "sys/tools/random/8", {"bytes": None, "source": None})
 

@@ -84,15 +84,24 @@ def test_ignored_setting_causes_a_warning(name: str, remedy: str) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.mode_difference("token periods")
-def test_period_above_the_maximum(applies: bool) -> None:
+@pytest.mark.each_api
+def test_period_above_the_maximum(vault_api: bool) -> None:
     async def main() -> None:
         node = await CoreNode().bootstrap()
         created = await node.auth("auth/token/create", {"period": "800h"})
         renewed = await node.auth("auth/token/renew", {"token": created["client_token"]})
-        assert created["lease_duration"] == renewed["lease_duration"] == (768 if applies else 800) * HOUR
+        assert created["lease_duration"] == renewed["lease_duration"] == (768 if vault_api else 800) * HOUR
 
     asyncio.run(main())
+
+
+@pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
+@pytest.mark.parametrize(("system_h", "expected_h"), [(24, 24), (8760, 768)])
+async def test_higher_maximum_does_not_raise_the_default_ttl(system_h: int, expected_h: int) -> None:
+    node = await CoreNode(longest_ttl_s=system_h * HOUR).bootstrap()
+    await node.ask("update", "sys/auth/token/tune", {"max_lease_ttl": "8760h"})
+    assert (await node.auth("auth/token/create", APP))["lease_duration"] == expected_h * HOUR
 
 
 @pytest.mark.vault_mode(True)

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from support.node.audit_search import AuditedNode, audited_node, rule
 from support.node.core_node import CoreNode
-from support.node.feature_levels import set_level
 
 from holdfast.core.plugin import Operation
 from holdfast.core.policy.acl import AccessRequest, Acl
@@ -15,7 +14,6 @@ from holdfast.core.policy.rules import read
 from holdfast.core.vault_mode.preview import find_impacts
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 from holdfast.server import plugins
-from holdfast.storage.feature_level import FeatureLevel
 
 MODE = "sys/config/vault-mode"
 PASSWORD = {"password": "correct-horse"}
@@ -174,19 +172,3 @@ def test_preview_finds_every_changed_list() -> None:
         ]
         changed += bool(widens)
     assert changed >= 5
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        rule("a/{{identity.entity.alias.name}}", "read"),
-        'path "a" { }',
-        'path "a" { policy = "read" capabilities = [] }',
-    ],
-)
-async def test_a_rule_that_older_nodes_cannot_parse_needs_level_3(text: str) -> None:
-    node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/policies/acl/app", {"policy": text})
-    await set_level(node, FeatureLevel.V0_3)
-    with pytest.raises(FailedPrecondition, match="feature level 3"):
-        await node.ask("update", "sys/policies/acl/app", {"policy": text})

@@ -12,7 +12,6 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.common.json_codec import loads, parse_object
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
-from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import NO_ROUTE, NotFound, ShareRejected
@@ -163,41 +162,36 @@ async def test_a_redirect_never_moves_a_client_from_tls_to_plain_http(
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "statuses"),
+    ("method", "path", "status"),
     [
-        ("PUT", "sys/rotate", (200, 204)),
-        ("PUT", "sys/leases/revoke-prefix/database", (200, 204)),
-        ("GET", "sys/rotate/config", (200, 200)),
-        ("GET", "sys/rekey/verify", (200, 400)),
-        ("GET", "secret/data//app", (200, 307)),
-        ("GET", "secret/data/./app", (200, 307)),
-        ("GET", "secret/data/..app", (200, 200)),
-        ("GET", "../ui", (200, 200)),
+        ("PUT", "sys/rotate", 204),
+        ("PUT", "sys/leases/revoke-prefix/database", 204),
+        ("GET", "sys/rotate/config", 200),
+        ("GET", "sys/rekey/verify", 400),
+        ("GET", "secret/data//app", 307),
+        ("GET", "secret/data/./app", 307),
+        ("GET", "secret/data/..app", 200),
+        ("GET", "../ui", 200),
     ],
 )
-async def test_vault_mode_changes_statuses(method: str, path: str, statuses: tuple[int, int]) -> None:
+async def test_statuses_are_vaults(method: str, path: str, status: int) -> None:
     async def handle(request: Request) -> Response:
         return Response(data={"rekey": {"started": False}})
 
-    async def status(*, vault_mode: bool) -> int:
-        async def receive() -> Event:
-            return {"type": "http.request", "body": b"", "more_body": False}
+    async def receive() -> Event:
+        return {"type": "http.request", "body": b"", "more_body": False}
 
-        async def send(event: Event) -> None:
-            sent.append(event)
+    async def send(event: Event) -> None:
+        sent.append(event)
 
-        unused: Any = None
-        sent, interceptor = list[Event](), Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
-        scope = {
-            "method": method,
-            "raw_path": f"/v1/{path}".encode(),
-            "query_string": b"",
-            "headers": [],
-            "extensions": {},
-        }
-        previous = VAULT_MODE.set(vault_mode)
-        await VaultGateway(interceptor, handle, unused, unused, lambda: "")(scope, receive, send)
-        VAULT_MODE.reset(previous)
-        return int(sent[0]["status"])
-
-    assert (await status(vault_mode=False), await status(vault_mode=True)) == statuses
+    unused: Any = None
+    sent, interceptor = list[Event](), Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
+    scope = {
+        "method": method,
+        "raw_path": f"/v1/{path}".encode(),
+        "query_string": b"",
+        "headers": [],
+        "extensions": {},
+    }
+    await VaultGateway(interceptor, handle, unused, unused, lambda: "")(scope, receive, send)
+    assert sent[0]["status"] == status

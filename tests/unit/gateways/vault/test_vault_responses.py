@@ -13,7 +13,6 @@ from holdfast.core.pipeline.failures import FAILED_IN
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
 from holdfast.core.request import Operation, RawBody, Response
 from holdfast.engines.ssh import SshEngine
-from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault import errors, responses
 from holdfast.gateways.vault.differences import explain_unsupported
 from holdfast.gateways.vault.health import health_response
@@ -189,35 +188,32 @@ def test_error_messages_contain_vault_phrases(error, path, status, phrase) -> No
 
 
 @pytest.mark.parametrize(
-    ("error", "path", "statuses"),
+    ("error", "path", "status"),
     [
-        (Unavailable("x", details={FAILED_IN: "ldap"}), "auth/corp/login/ada", (503, 500)),
-        (Unavailable("x"), "auth/corp/login/ada", (503, 503)),
-        (Unavailable("x", details={FAILED_IN: "database"}), "db/config/main", (503, 400)),
-        (Unavailable("x", details={FAILED_IN: "aws"}), "aws/creds/app", (503, 400)),
-        (Unavailable("x", details={FAILED_IN: "aws"}), "auth/aws/role/app", (503, 400)),
-        (Unavailable("x", details={FAILED_IN: "aws"}), "aws/static-roles/app", (503, 500)),
-        (Unavailable("x", details={FAILED_IN: "aws"}), "auth/aws/config/rotate-root", (503, 500)),
-        (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/roleset/app", (503, 400)),
-        (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/impersonated-account/app", (503, 400)),
-        (Unavailable("x", details={FAILED_IN: "gcp"}), "auth/gcp/login", (503, 400)),
-        (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/config/rotate-root", (503, 500)),
-        (Unavailable("x"), "aws/creds/app", (503, 503)),
-        (FailedPrecondition("x", details=MISSING_PREREQUISITE), "ldap/static-role/team/app", (400, 500)),
-        (FailedPrecondition("x", details=MISSING_PREREQUISITE), "team/db/creds/app", (400, 500)),
-        (FailedPrecondition("not an allowed role: x"), "team/db/creds/app", (400, 400)),
-        (InvalidArgument("x", details=MISSING_PARAMETER), "cubbyhole/a", (400, 500)),
-        (InvalidArgument("x", details=MISSING_PARAMETER), "kv/a", (400, 400)),
-        (InvalidArgument("x", details=MISSING_PARAMETER), "secret/data/cubbyhole/a", (400, 400)),
+        (Unavailable("x", details={FAILED_IN: "ldap"}), "auth/corp/login/ada", 500),
+        (Unavailable("x"), "auth/corp/login/ada", 503),
+        (Unavailable("x", details={FAILED_IN: "database"}), "db/config/main", 400),
+        (Unavailable("x", details={FAILED_IN: "aws"}), "aws/creds/app", 400),
+        (Unavailable("x", details={FAILED_IN: "aws"}), "auth/aws/role/app", 400),
+        (Unavailable("x", details={FAILED_IN: "aws"}), "aws/static-roles/app", 500),
+        (Unavailable("x", details={FAILED_IN: "aws"}), "auth/aws/config/rotate-root", 500),
+        (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/roleset/app", 400),
+        (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/impersonated-account/app", 400),
+        (Unavailable("x", details={FAILED_IN: "gcp"}), "auth/gcp/login", 400),
+        (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/config/rotate-root", 500),
+        (Unavailable("x"), "aws/creds/app", 503),
+        (FailedPrecondition("x", details=MISSING_PREREQUISITE), "ldap/static-role/team/app", 500),
+        (FailedPrecondition("x", details=MISSING_PREREQUISITE), "team/db/creds/app", 500),
+        (FailedPrecondition("not an allowed role: x"), "team/db/creds/app", 400),
+        (InvalidArgument("x", details=MISSING_PARAMETER), "cubbyhole/a", 500),
+        (InvalidArgument("x", details=MISSING_PARAMETER), "kv/a", 400),
+        (InvalidArgument("x", details=MISSING_PARAMETER), "secret/data/cubbyhole/a", 400),
     ],
 )
-def test_only_vault_mode_reports_internal_errors_as_vault_does(error, path, statuses) -> None:
-    off = error_response(error, path, "PUT")
-    previous = VAULT_MODE.set(True)
-    on = error_response(error, path, "PUT")
-    VAULT_MODE.reset(previous)
-    assert (off.status, on.status) == statuses
-    assert on.body == off.body
+def test_internal_errors_have_vaults_status_and_keep_their_message(error, path, status) -> None:
+    response = error_response(error, path, "PUT")
+    assert response.status == status
+    assert json.loads(response.body)["errors"][0].endswith(error.message)
 
 
 def test_revoke_disable_and_cancel_are_idempotent() -> None:

@@ -18,7 +18,6 @@ from support.node.workers import node_with_workers
 from holdfast.core.mounts.resolved_route import ANY_AUTH_METHOD, Routes
 from holdfast.core.request import Operation
 from holdfast.gateways import vault
-from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.server import plugins
 
 LOADED = plugins.load(())
@@ -39,7 +38,6 @@ async def mount_all(node: CoreNode, namespace: str, prefix: str = "") -> None:
 
 
 async def send(core: Any, token: str, method: str, path: str, data: Any = None, namespace: str = "") -> tuple[int, Any]:
-    VAULT_MODE.set(await core.inspector.is_vault_mode())
     body = json.dumps(data).encode()
     return await vault_json_response(core.handle, method, path, body, token=token, namespace=namespace)
 
@@ -176,9 +174,8 @@ FOLDER_WRITES = [
 ]
 
 
-@pytest.mark.mode_difference("trailing slash", through=("vault",))
 @pytest.mark.parametrize("process", ["follower", "worker"])
-async def test_kv_write_with_a_trailing_slash(process: str, applies: bool) -> None:
+async def test_kv_write_with_a_trailing_slash(process: str) -> None:
     data = {"data": {"a": "b"}, "versions": [1]}
     async with connected(process) as (node, core):
         await mount_all(node, "team")
@@ -188,11 +185,33 @@ async def test_kv_write_with_a_trailing_slash(process: str, applies: bool) -> No
         written = len(node.consensus.proposed)
         for method, path in FOLDER_WRITES:
             status, body = await send(core, node.token, method, f"team/{path}", data)
-            assert status in ((400,) if applies else (200, 204)), path
-            assert not applies or body["errors"][0].startswith("cannot write to a path ending in '/'")
-        assert (len(node.consensus.proposed) == written) == applies
-        assert (await send(core, node.token, "POST", "team/kv/data/", data))[0] == (400 if applies else 404)
+            assert status == 400, path
+            assert body["errors"][0].startswith("cannot write to a path ending in '/'")
+        assert len(node.consensus.proposed) == written
+        assert (await send(core, node.token, "POST", "team/kv/data/", data))[0] == 400
         assert (await send(core, "invalid", "POST", "team/kv/data/app/", data))[0] == 403
         assert (await send(core, node.token, "POST", "team/auth/approle/role/app/"))[0] == 204
         await node.ask("update", "team/sys/mounts/kv/tune", {"trim_request_trailing_slashes": True})
         assert (await send(core, node.token, "POST", "team/kv/data/app/", data))[0] == 200
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("GET", "kv/data//app", 307),
+        ("LIST", "kv/metadata//", 307),
+        ("POST", "kv/data//app", 400),
+        ("DELETE", "kv/metadata//app", 400),
+        ("DELETE", "kv/metadata/x/../app", 400),
+        ("POST", "auth/approle//login", 307),
+        ("POST", "auth/token//revoke-self", 307),
+        ("POST", "sys/leases/revoke-prefix//kv", 307),
+        ("POST", "sys//seal", 307),
+    ],
+)
+async def test_empty_segment_is_redirected_unless_it_could_change_another_object(
+    method: str, path: str, status: int
+) -> None:
+    async with connected("follower") as (node, core):
+        await mount_all(node, "team")
+        assert (await send(core, node.token, method, f"team/{path}", {"data": {"a": "b"}}))[0] == status

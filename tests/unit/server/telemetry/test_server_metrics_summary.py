@@ -11,10 +11,10 @@ async def test_json_covers_the_last_completed_interval_in_vault_mode() -> None:
     now_s, metrics = 1_800_000_003.0, Metrics(version="")
     renderer = MetricsRenderer(metrics, Runtime(wall_clock=lambda: now_s))
 
-    async def requests(*, like_vault: bool = True) -> tuple[str, list[tuple[float, float]]]:
-        summary = json.loads((await renderer.render(prometheus=False, like_vault=like_vault)).body)
+    async def requests(*, vault_api: bool = True) -> tuple[str, list[tuple[float, float]]]:
+        summary = json.loads((await renderer.render(prometheus=False, vault_api=vault_api)).body)
         entries = [entry for entry in summary["Counters"] + summary["Samples"] if "method" in entry["Labels"]]
-        assert not like_vault or all(type(one["Count"]) is int and one["Rate"] == one["Sum"] / 10 for one in entries)
+        assert not vault_api or all(type(one["Count"]) is int and one["Rate"] == one["Sum"] / 10 for one in entries)
         return summary["Timestamp"][11:19], [(entry["Count"], entry["Sum"]) for entry in entries]
 
     metrics.calls.call_done("Vault/read", "OK", 0.5)
@@ -31,6 +31,6 @@ async def test_json_covers_the_last_completed_interval_in_vault_mode() -> None:
     now_s += 10
     await renderer.summaries.step()
     assert await requests() == ("08:00:20", [])
-    assert await requests(like_vault=False) == ("08:00:30", [(3, 3), (3, 0.75)])
-    exposition = (await renderer.render(prometheus=True, like_vault=True)).body
+    assert await requests(vault_api=False) == ("08:00:30", [(3, 3), (3, 0.75)])
+    exposition = (await renderer.render(prometheus=True, vault_api=True)).body
     assert b'holdfast_requests_total{method="Vault/read",outcome="OK"} 3.0' in exposition

@@ -115,7 +115,7 @@ async def test_json_has_timers_and_counters_under_dotted_names() -> None:
     node = Node()
     node.worker.process.core.logins.observe(0.25, 2)
     node.worker.process.core.audit_request_failures = 3
-    summary = json.loads((await MetricsRenderer(node.main, Runtime()).render(prometheus=False, like_vault=True)).body)
+    summary = json.loads((await MetricsRenderer(node.main, Runtime()).render(prometheus=False, vault_api=True)).body)
     assert [(one["Name"], one["Count"], one["Mean"]) for one in summary["Samples"]] == [
         ("vault.core.handle_login_request", 2, 250)
     ]

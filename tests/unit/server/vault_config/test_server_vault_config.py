@@ -12,7 +12,7 @@ from holdfast.cluster.seal.providers.contract import ProviderError
 from holdfast.cluster.seal.providers.references import with_references_resolved
 from holdfast.common.proxy import Proxy
 from holdfast.server.certificates.pki import create_ca, issue_node
-from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s, outbound_proxy
+from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s, initial_mode, outbound_proxy
 from holdfast.server.config_file import load, parse
 from holdfast.server.configuration.convert import config_commands
 from holdfast.server.process import identity
@@ -98,10 +98,18 @@ def test_higher_maximum_ttl_does_not_raise_the_default(setting: str, default: st
     assert read(HCL.replace('"24h"', '"8760h"') + setting).default_lease_ttl == default
 
 
-@pytest.mark.parametrize("setting", ["", "vault_mode = true", "vault_mode = false"])
-def test_file_that_does_not_choose_vault_mode_warns(setting: str) -> None:
-    assert ("Vault mode off" in warnings_of(HCL + setting)) == (not setting)
-    assert read(HCL + setting).vault_mode == ("true" in setting)
+@pytest.mark.parametrize(
+    ("setting", "mode"),
+    [
+        ("", (True, True)),
+        ("vault_mode = true", (True, True)),
+        ("strict_rules = false", (True, False)),
+        ("vault_mode = false", (False, False)),
+        ("vault_mode = false\nstrict_rules = true", (False, True)),
+    ],
+)
+def test_new_cluster_has_both_settings_unless_the_file_turns_them_off(setting: str, mode: tuple[bool, bool]) -> None:
+    assert initial_mode(read(HCL + setting)) == mode
 
 
 def test_settings_with_an_equivalent_are_obeyed() -> None:
@@ -275,8 +283,13 @@ def test_the_conversion_advises_the_snapshot_import(tmp_path: Path) -> None:
 def test_converted_config_is_equivalent_to_source(tmp_path: Path) -> None:
     assert convert(tmp_path, with_listener('tls_min_version = "tls13"')).exit_code == 0
     source = load(tmp_path / "vault.hcl")
-    assert not source.vault_mode
-    assert load(tmp_path / "node.yaml") == msgspec.structs.replace(source, vault_mode=True)
+    assert source.vault_mode is None
+    assert load(tmp_path / "node.yaml") == msgspec.structs.replace(source, vault_mode=True, strict_rules=False)
+
+
+def test_converted_config_keeps_the_mode_that_its_source_chose(tmp_path: Path) -> None:
+    assert convert(tmp_path, CHART + "vault_mode = false").exit_code == 0
+    assert initial_mode(load(tmp_path / "node.yaml")) == (False, False)
 
 
 def test_converting_replaces_other_storage_explains_the_changes_and_replaces_no_file(tmp_path: Path) -> None:

@@ -107,7 +107,7 @@ async def _check_saves(trial: Trial, engine: Engine, view: MemoryView, path: str
     Returns whether the first save is accepted.
     """
     spec, update, _ = trial.match(engine, Sample("update", path))
-    paths = document([Mounted("mount/", engine.type, [spec], vault_mode=vault_mode)], version="")["paths"]
+    paths = document([Mounted("mount/", engine.type, [spec])], version="")["paths"]
     write = next(item["post"] for item in paths.values() if "post" in item)
     shown = {name: one for name, one in update.fields.items() if not (one.deprecated or one.secret)}
     is_partial = write["x-holdfast-partial-update"]

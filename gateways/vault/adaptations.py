@@ -1,4 +1,4 @@
-"""Changes the responses that Vault mode gives another status or shape, where no handler needs to know of it. Pure."""
+"""Changes the responses that Vault gives another status or shape, where no handler needs to know of it. Pure."""
 
 from collections.abc import Mapping
 from typing import Any
