@@ -12,13 +12,9 @@ from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import Put
 from holdfast.storage.decoding import decode_after_format, encode_after_format
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of, with_level
 from holdfast.storage.keys import cluster_key
 
 DRILL_KEY = cluster_key("drill")
-
-DRILL_LEVEL = FeatureLevel.V0_4
-"""The feature level of a cluster in a drill. An older release would ignore the record and act as production."""
 
 
 class Origin(enum.StrEnum):
@@ -46,15 +42,9 @@ def in_drill(state: StateMachine) -> bool:
     return state.get(DRILL_KEY) is not None
 
 
-def begin_drill(origin: Origin, seal_record: bytes) -> tuple[Put, ...]:
-    """Return the records that begin a drill, and raise the feature level in `seal_record` if it is too low.
-
-    The caller must know that every member supports DRILL_LEVEL.
-    """
-    drill = Put(DRILL_KEY, encode_after_format(Drill(origin)))
-    if level_of(seal_record) >= DRILL_LEVEL:
-        return (drill,)
-    return drill, Put(SEAL_KEY, with_level(seal_record, DRILL_LEVEL))
+def begin_drill(origin: Origin) -> Put:
+    """Return the record that begins a drill."""
+    return Put(DRILL_KEY, encode_after_format(Drill(origin)))
 
 
 def rejected_in_drill(restriction: str) -> FailedPrecondition:

@@ -58,6 +58,12 @@ NEWEST_LEVEL = max(FeatureLevel)
 FLOOR_LEVEL = FeatureLevel.V0_9
 """The previous release's level, which is the lowest at which a cluster serves."""
 
+UPGRADE_STEP = (
+    "Holdfast 0.10 runs beside 0.9.0 only. To upgrade from 0.8.0 or earlier, stop all nodes and start this release on"
+    " each of them, or upgrade to 0.9.0 first and run `holdfast operator feature-level raise` there"
+)
+"""What an operator must do about a node of a release before the previous one."""
+
 
 def level_of(seal_record: bytes | None) -> FeatureLevel:
     """Return the level in a seal record. Without a record, the cluster is being initialized at the newest level.
@@ -74,6 +80,14 @@ def level_of(seal_record: bytes | None) -> FeatureLevel:
             " install a newer version"
         )
     return FeatureLevel(seal_record[0])
+
+
+def describe_below_floor(level: FeatureLevel) -> str:
+    """Return why a node whose data is at this level stays sealed, and what to do."""
+    return (
+        f"the data is at feature level {level:d}, and this release serves only from level {FLOOR_LEVEL:d}. The level"
+        f" rises by itself once a majority of the nodes runs this release and has a leader. {UPGRADE_STEP}"
+    )
 
 
 def with_level(seal_record: bytes, level: FeatureLevel) -> bytes:

@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from rocksdict import (
+    AccessType,
     BlockBasedIndexType,
     BlockBasedOptions,
     Cache,
@@ -79,10 +80,11 @@ _LEFT_OPEN: list[Rdict] = []
 class RocksStore:
     """A Store in a directory, created with `open`. Only `sync` and `flush` may run in another thread."""
 
-    def __init__(self, database: Rdict, path: Path, lock: BinaryIO) -> None:
+    def __init__(self, database: Rdict, path: Path, lock: BinaryIO, *, read_only: bool = False) -> None:
         """Wrap an open RocksDB database. Callers use `open` instead."""
         self._database = database
         self._lock = lock
+        self._read_only = read_only
         self._path = path
         self._held = folder.DirectoryIdentity(path / folder.MARK, lock)
         self._scans: weakref.WeakSet[_Scan] = weakref.WeakSet()
@@ -90,8 +92,10 @@ class RocksStore:
         self._sync_failed = False
 
     @classmethod
-    def open(cls, path: Path) -> RocksStore:
+    def open(cls, path: Path, *, read_only: bool = False) -> RocksStore:
         """Open or create the store in a directory. Blocks while the write-ahead log is replayed.
+
+        read_only: leave the database's files as they are. The store must exist.
 
         Raises FailedPrecondition if another process has it open or the directory is not ours, Corruption if its files
         are damaged, and StorageFailed on a disk error.
@@ -100,14 +104,15 @@ class RocksStore:
         try:
             wal.check_logs(path)
             options = _options(create=not held)
-            database = Rdict(str(path), options, {"default": options})
+            access = AccessType.read_only() if read_only else AccessType.read_write()
+            database = Rdict(str(path), options, {"default": options}, access)
         except HoldfastError:
             lock.close()
             raise
         except Exception as error:
             lock.close()
             raise _opening_error(path, error) from error
-        return cls(database, path, lock)
+        return cls(database, path, lock, read_only=read_only)
 
     def get(self, key: bytes) -> bytes | None:
         if self._closed or self._sync_failed:
@@ -227,6 +232,9 @@ class RocksStore:
             scan.drop()
         with self._lock:
             self.check_folder()
+            if self._read_only:
+                del self._database  # rocksdict's `close` would try to flush it
+                return
             try:
                 if not self._sync_failed:
                     self._database.flush_wal(True)

@@ -4,8 +4,8 @@ A session opens in three steps: TLS authenticates both ends, each end checks the
 end sends an opening frame. The dialling end treats the session as open only then, because a TLS 1.3 client finishes its
 handshake before the server has checked its certificate. An ended session delivers nothing more.
 
-In a Raft session, each end sends a greeting before anything else, unless the other is of a release without them. The
-accepting end reads the greeting before it admits or rejects the peer.
+In a Raft session, each end sends a greeting before anything else. The accepting end reads the greeting before it admits
+or rejects the peer.
 """
 
 import asyncio
@@ -19,7 +19,8 @@ from holdfast.cluster.peer.frames import FrameDecoder, FrameTooLarge, encode, en
 from holdfast.cluster.peer.greeter import EMPTY_GREETER, Greeter
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
-from holdfast.cluster.peer.tls import Kind, describe, has_greetings, identity, of_other_cluster, trust_anchor
+from holdfast.cluster.peer.tls import Kind, describe, identity, of_other_cluster, trust_anchor
+from holdfast.storage.feature_level import UPGRADE_STEP
 
 
 class Outbox:
@@ -271,8 +272,11 @@ class Session(asyncio.Protocol):
         self.trust_anchor = trust_anchor(self._transport)
         if self.kind is Kind.REMOTE and self._expect is None:  # nodes of different clusters may have the same name
             self.peer += of_other_cluster(self._transport)
-        if self.kind is None or not self.peer:
-            self.abort("protocol" if self.peer else "no_identity")
+        if not self.peer:
+            self.abort("no_identity")
+            return
+        if self.kind is None:
+            self.abort("protocol", f"{self.peer} does not speak this release's protocol. {UPGRADE_STEP}")
             return
         if self.kind is Kind.JOIN and self._expect is None:  # the caller may reach this node at several addresses
             self.peer += f"@{self.sequence % JOIN_SESSIONS_MAX}"
@@ -281,7 +285,7 @@ class Session(asyncio.Protocol):
             return
         self._decoder = FrameDecoder(limit=self.kind.frame_bytes_max)
         self.established = True
-        if has_greetings(self._transport):
+        if self.kind is Kind.RAFT:
             self._greet()
         if self._expect is not None or self._greeting_timer is None:
             self._owner.session_made(self)

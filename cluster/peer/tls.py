@@ -25,25 +25,18 @@ from holdfast.proto.errors import FailedPrecondition
 REMOTE_NAME = "remote.holdfast"
 """The server name (SNI) with which nodes of another cluster select the TLS context that trusts their CAs."""
 
-GREETING_PROTOCOL = "holdfast-raft/2"
-"""The ALPN protocol of a Raft session in which each end first sends a greeting. Releases up to 0.8.0 lack it."""
-
 
 class Kind(enum.Enum):
     """The type of a session; the value is its ALPN protocol (RFC 7301).
 
+    Releases up to 0.8.0 offer only `holdfast-raft/1`, so they exchange no Raft message with this one.
     REMOTE carries calls from other clusters, and JOIN carries calls from nodes that ask to become members.
     """
 
-    RAFT = "holdfast-raft/1"
+    RAFT = "holdfast-raft/2"
     CALL = "holdfast-call/1"
     REMOTE = "holdfast-remote/1"
     JOIN = "holdfast-join/1"
-
-    @property
-    def protocols(self) -> list[str]:
-        """The ALPN protocols for a session of this kind, the preferred one first."""
-        return [GREETING_PROTOCOL, self.value] if self is Kind.RAFT else [self.value]
 
     @property
     def server_name(self) -> str:
@@ -107,7 +100,7 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "", files: File
     server = _context(ssl.PROTOCOL_TLS_SERVER, tls, files)
     server.num_tickets = 0  # a resumed session could outlive its certificate
     members = (Kind.RAFT, Kind.CALL, Kind.JOIN)
-    server.set_alpn_protocols([protocol for kind in members for protocol in kind.protocols])
+    server.set_alpn_protocols([kind.value for kind in members])
     remote = _context(ssl.PROTOCOL_TLS_SERVER, tls, files, authorities) if authorities else None
     if remote is not None:
         remote.set_alpn_protocols([Kind.REMOTE.value])
@@ -122,7 +115,7 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "", files: File
     server.sni_callback = choose
     clients = {kind: _context(ssl.PROTOCOL_TLS_CLIENT, tls, files) for kind in members}
     for kind, context in clients.items():
-        context.set_alpn_protocols(kind.protocols)
+        context.set_alpn_protocols([kind.value])
     anchors = fingerprints(certificates(files.read(tls.ca_file)))
     return Contexts(server, clients, own.not_valid_after_utc.timestamp(), anchors)
 
@@ -172,13 +165,8 @@ def identity(transport: asyncio.Transport) -> tuple[str, Kind | None]:
     certificate: dict[str, Any] = transport.get_extra_info("peercert") or {}
     names = [value for part in certificate.get("subject", ()) for key, value in part if key == "commonName"]
     chosen = transport.get_extra_info("ssl_object").selected_alpn_protocol()
-    kind = next((kind for kind in Kind if chosen in kind.protocols), None)
+    kind = next((kind for kind in Kind if chosen == kind.value), None)
     return (names[0] if len(names) == 1 else ""), kind
-
-
-def has_greetings(transport: asyncio.Transport) -> bool:
-    """Return whether both ends of a connection have agreed to begin with a greeting."""
-    return bool(transport.get_extra_info("ssl_object").selected_alpn_protocol() == GREETING_PROTOCOL)
 
 
 def fingerprint(certificate: bytes) -> str:

@@ -8,20 +8,16 @@ from holdfast.cluster.peer.remote import OtherCluster, OtherClusters
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication.records import Mode
 from holdfast.proto.errors import Unavailable
-from holdfast.storage.batch import Batch, Precondition
-from holdfast.storage.feature_level import SEAL_KEY
+from holdfast.storage.batch import Batch
 from holdfast.storage.keys import cluster_key
 
 REVOKED_KEY = cluster_key("replication/out")
 """The key under which a secondary stores its primary's notice that it was revoked."""
 
 
-def promotion_batch(state: StateMachine, mode: Mode) -> Batch:
-    """Return the writes that make a promotion a drill."""
-    seal = state.get(SEAL_KEY)
-    assert seal is not None, "a cluster that replicates is initialized"
-    origin = Origin.DR_PROMOTION if mode is Mode.DR else Origin.PERFORMANCE_PROMOTION
-    return Batch(puts=begin_drill(origin, seal.value), preconditions=(Precondition(SEAL_KEY, seal.revision),))
+def promotion_batch(mode: Mode) -> Batch:
+    """Return the write that makes a promotion a drill."""
+    return Batch(puts=(begin_drill(Origin.DR_PROMOTION if mode is Mode.DR else Origin.PERFORMANCE_PROMOTION),))
 
 
 def obsolete_after_following(state: StateMachine) -> tuple[bytes, ...]:

@@ -39,7 +39,7 @@ from holdfast.cluster.seal.retained_keyrings import MARKER, retention_puts
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Replicated
 from holdfast.storage.feature_level import NEWEST_LEVEL, SEAL_KEY, FeatureLevel, with_level
-from holdfast.storage.key_wrapping import can_open, link_header, split_link
+from holdfast.storage.key_wrapping import can_open, split_link
 
 IDLE_S = 1.0
 """The pause between replication steps when this node has nothing to receive, in seconds."""
@@ -520,7 +520,7 @@ class Receiver:
             changes = tuple(replace(change, request=None) for change in changes)
             for puts in undo.undo_records(self._raft.state, changes):
                 await self._propose(Batch(puts=tuple(puts)))
-        lowers = level < self._raft.state.feature_level and self._may_lower_level(bookmark, link)
+        lowers = level < self._raft.state.feature_level and self._may_lower_level(bookmark)
         own = self._level_change(level) if lowers else Batch()
         traced = (timelines.put(timelines.RECEIVED_KEY, timeline),) if timeline else ()
         self._seen = await self._propose(
@@ -546,16 +546,13 @@ class Receiver:
         put, unchanged = Put(SEAL_KEY, with_level(seal.value, level)), Precondition(SEAL_KEY, seal.revision)
         return Batch(puts=(put,), preconditions=(unchanged,))
 
-    def _may_lower_level(self, bookmark: Bookmark, link: bytes) -> bool:
+    def _may_lower_level(self, bookmark: Bookmark) -> bool:
         """Return whether this secondary may adopt its primary's lower feature level (stored format version).
 
         That is allowed only in the commit of `bookmark` with which a full copy replaces the data and can no longer be
-        undone. During streaming, a lower level only means that a node of the primary is behind. It is never allowed
-        while this cluster's part of the keyring record (its link) has a level-2 format, because no copy replaces that
-        part.
+        undone. During streaming, a lower level only means that a node of the primary is behind. The level never falls
+        below the floor, because `RemotePrimary` rejects the responses of such a primary.
         """
-        if link_header(link) is not None:
-            return False
         if bookmark.copying and not bookmark.usable:
             return True
         before, following = self.bookmark, self._state_tracker.following

@@ -9,6 +9,7 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.records import Site
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+from holdfast.storage.feature_level import FLOOR_LEVEL
 
 RESPONSE_TIMEOUT_S = 20.0
 """The timeout for a response from the primary, in seconds, in addition to the long-poll time."""
@@ -30,7 +31,10 @@ class PrimaryError(Exception):
 
 
 class RemotePrimary:
-    """Connections to the nodes of another cluster. Call `close` after use."""
+    """Connections to the nodes of another cluster. Call `close` after use.
+
+    It neither returns data from a primary below the floor, nor sends a write to one, which would misread it.
+    """
 
     def __init__(self, network: OtherClusters, site: Site, rng: random.Random) -> None:
         self.site = site
@@ -40,6 +44,8 @@ class RemotePrimary:
         self.leader = self._order[0]
         """The last known leader."""
         self.received_bytes = 0
+        self._is_at_floor = False
+        """Whether the latest response with a feature level had at least the floor."""
 
     @property
     def nodes(self) -> Sequence[str]:
@@ -76,12 +82,31 @@ class RemotePrimary:
         self, node: str, name: str, question: msgspec.Struct, form: type[M], *, timeout_s: float
     ) -> M:
         """Send a request to a specific node. Raises PrimaryError."""
+        if isinstance(question, wire.Propose) and not self._is_at_floor:
+            await self._ask_for_level(node, question, timeout_s)
         try:
-            response = await self._cluster.call(node, name, wire.encode(question), timeout_s=timeout_s)
-            self.received_bytes += len(response)
-            return wire.decode(response, form)
+            encoded = await self._cluster.call(node, name, wire.encode(question), timeout_s=timeout_s)
+            self.received_bytes += len(encoded)
+            response = wire.decode(encoded, form)
+            if isinstance(response, wire.Pulled | wire.Compared | wire.Records):
+                self._check_level(response.at.feature_level)
         except HoldfastError as error:
             raise PrimaryError(node, error) from None
+        return response
+
+    async def _ask_for_level(self, node: str, write: wire.Propose, timeout_s: float) -> None:
+        """Pull from a position that no log has. The response has no changes, but the primary's feature level."""
+        pull = wire.Pull(secondary=write.secondary, epoch=write.epoch, index=0, digest=b"", bytes_max=0, wait_ms=0)
+        await self.send_to_node(node, wire.PULL, pull, wire.Pulled, timeout_s=timeout_s)
+
+    def _check_level(self, level: int) -> None:
+        self._is_at_floor = level >= FLOOR_LEVEL
+        if not self._is_at_floor:
+            raise FailedPrecondition(
+                f"the primary is at feature level {level}, and this secondary replicates only from level"
+                f" {FLOOR_LEVEL:d}: upgrade the primary. If it runs 0.9.0, run `holdfast operator feature-level raise`"
+                " there"
+            )
 
     async def close(self) -> None:
         """Close all connections."""

@@ -312,7 +312,7 @@ class Transitions(Secondaries):
         replication_state, part = self._secondary(mode)
         self.promotion_wait.check()
         self._held(part, force=force)
-        more = drills.promotion_batch(self._raft.state, mode) if drill else None
+        more = drills.promotion_batch(mode) if drill else None
         await self._store(replication_state.with_following(replace(part, promoting=True)), more)
 
     async def resume_promotion(self) -> None:

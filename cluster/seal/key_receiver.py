@@ -136,7 +136,7 @@ class KeyReceiver:
     def _should_unseal(self) -> bool:
         seal = self._seal
         is_wanted = seal.initialized and seal.sealed and (self._lost_quorum() or not seal.was_unsealed)
-        return is_wanted and self._in_contact and not self._consensus.status().is_abandoned
+        return is_wanted and self._in_contact and not self._consensus.status().is_abandoned and not seal.is_below_floor
 
     @property
     def _in_contact(self) -> bool:

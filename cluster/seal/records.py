@@ -24,7 +24,7 @@ from holdfast.cluster.seal.shares import SECRET_BYTES, SET_ID_BYTES, rejected
 from holdfast.proto.errors import Corruption
 from holdfast.storage import feature_level
 from holdfast.storage.decoding import decode_vital
-from holdfast.storage.feature_level import FeatureLevel, level_of
+from holdfast.storage.feature_level import FLOOR_LEVEL, FeatureLevel, level_of
 from holdfast.storage.keyring import KEY_BYTES
 from holdfast.storage.keys import cluster_key
 
@@ -142,7 +142,7 @@ def make_config(
     return config
 
 
-def encode_config(config: SealConfig, level: FeatureLevel = FeatureLevel.V0_2) -> bytes:
+def encode_config(config: SealConfig, level: FeatureLevel = FLOOR_LEVEL) -> bytes:
     """Encode the seal configuration, with the cluster's feature level (stored format version) as its first byte.
 
     The default level, which any release reads, is for a rekey's configuration that awaits verification.

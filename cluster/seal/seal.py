@@ -6,6 +6,7 @@ to consensus and the clock. All methods are called from the event loop thread.
 """
 
 import asyncio
+import contextlib
 import dataclasses
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -35,6 +36,7 @@ from holdfast.proto.errors import (
 )
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Put, Record
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL, FeatureLevel, describe_below_floor
 from holdfast.storage.key_wrapping import link_header, public_key
 from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.transaction import Transaction
@@ -51,12 +53,16 @@ _UNDELIVERED_MAX = 64
 CATCH_UP_S = 5.0
 """How long, in seconds, a node waits to catch up with the leader when it receives a share of an unknown set."""
 
+FLOOR_WAIT_S = 8.0
+"""How long, in seconds, a share waits for the feature level to reach the floor. That takes an election and a write."""
+
 
 class SealManager:
     """Holds a node's keys while it is unsealed.
 
     cluster_name: stored with the keys if this node initializes the cluster.
     outcome_wait_s: how long an initialization waits for a definite outcome.
+    read_level: returns the feature level of the applied state. The node holds no keys while that is below the floor.
     """
 
     def __init__(
@@ -66,11 +72,15 @@ class SealManager:
         runtime: Runtime,
         cluster_name: str = "",
         outcome_wait_s: float = 60.0,
+        read_level: Callable[[], FeatureLevel] = lambda: NEWEST_LEVEL,
     ) -> None:
         self._consensus = consensus
         self._runtime = runtime
         self._cluster_name = cluster_name
         self._outcome_wait_s = outcome_wait_s
+        self._read_level = read_level
+        self._floor_reached = asyncio.Event()
+        """Set when a seal record at or above the floor is applied. A share that must wait clears it."""
         self._state = SealState.UNINITIALIZED
         self._config: SealConfig | None = None
         self._progress: UnsealProgress | None = None
@@ -120,6 +130,15 @@ class SealManager:
     def sealed(self) -> bool:
         """Whether this node holds no keys. An uninitialized node counts as sealed."""
         return self._state is not SealState.UNSEALED
+
+    @property
+    def is_below_floor(self) -> bool:
+        """Whether the feature level keeps this node from unsealing."""
+        return self._read_level() < FLOOR_LEVEL
+
+    def explain_floor(self) -> str:
+        """Return why the feature level keeps this node from unsealing, and what to do; empty if it does not."""
+        return describe_below_floor(self._read_level()) if self.is_below_floor else ""
 
     @property
     def barrier(self) -> Barrier:
@@ -208,8 +227,9 @@ class SealManager:
     async def unseal(self, share: str) -> SealStatus:
         """Submit one share, and unseal the node if it reaches the threshold. Does nothing on an unsealed node.
 
-        Raises Uninitialized; ShareRejected (see `shares.decode` and `UnsealProgress.submit_share`); or Corruption if
-        the shares are correct but a record cannot be decrypted.
+        Raises Uninitialized; ShareRejected (see `shares.decode` and `UnsealProgress.submit_share`);
+        FailedPrecondition if the feature level stays below the floor; or Corruption if the shares are correct but a
+        record cannot be decrypted.
         """
         if self.sealed:
             await self._give(share, for_cluster=False)
@@ -223,6 +243,7 @@ class SealManager:
         return await self._give(share, for_cluster=True)
 
     async def _give(self, share: str, *, for_cluster: bool) -> bool:
+        await self._await_floor()
         seal_record, keyring_record = await self._read_records()
         self._adopt(seal_record)
         if self._config is None or shares.decode(share).set_id != self._config.set_id:
@@ -232,6 +253,7 @@ class SealManager:
         if self._config is None or self._progress is None:
             raise _uninitialized()
         # No await from here on, so no seal, reset or rekey can happen between the share and unsealing.
+        self._check_floor()
         if self._keys is not None and not for_cluster:
             return False
         first = self._progress.submitted == 0
@@ -243,6 +265,18 @@ class SealManager:
         if self._keys is None:
             self._open(root_key, keyring_record)
         return self._for_cluster
+
+    async def _await_floor(self) -> None:
+        """Wait briefly for the leader to raise the feature level, so that a share right after the start succeeds."""
+        if self.is_below_floor:
+            self._floor_reached.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(FLOOR_WAIT_S):
+                    await self._floor_reached.wait()
+
+    def _check_floor(self) -> None:
+        if problem := self.explain_floor():
+            raise FailedPrecondition(problem)
 
     async def _catch_up(self) -> None:
         """Wait until the local state is current: the cluster may have been initialized or rekeyed without this node.
@@ -264,14 +298,16 @@ class SealManager:
     async def unseal_with_root_key(self, root_key: bytes) -> SealStatus:
         """Unseal the node with the root key itself. Does nothing on an unsealed node.
 
-        Raises Uninitialized; FailedPrecondition if the key does not decrypt the keyring; or Corruption if the seal
-        record is damaged. Only unsealing with shares can distinguish a damaged keyring from a wrong key.
+        Raises Uninitialized; FailedPrecondition if the key does not decrypt the keyring or the feature level is below
+        the floor; or Corruption if the seal record is damaged. Only unsealing with shares can distinguish a damaged
+        keyring from a wrong key.
         """
         seal_record, keyring_record = await self._read_records()
         self._adopt(seal_record)
         if self._config is None:
             raise _uninitialized()
         # No await from here on, as in `_give`.
+        self._check_floor()
         if self._keys is None:
             record = _present(keyring_record)
             try:
@@ -436,6 +472,16 @@ class SealManager:
     def _applied(self, _index: int, keys: Sequence[bytes]) -> None:
         if SEAL_KEY in keys or KEYRING_KEY in keys or MARKER_KEY in keys:
             self._records_changed.set()
+        if SEAL_KEY in keys:
+            self._follow_level()
+
+    def _follow_level(self) -> None:
+        """Seal in the step that applies a level below the floor, as a secondary's leader on 0.9.0 may commit one."""
+        if not self.is_below_floor:
+            self._floor_reached.set()
+        elif not self.sealed:
+            self.was_unsealed = False  # so that it uses providers and peers once the level has risen
+            self.seal("the feature level fell below the lowest at which this release serves")
 
     async def _follow(self) -> None:
         while True:

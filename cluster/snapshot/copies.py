@@ -4,12 +4,12 @@ import hashlib
 
 import msgspec
 
-from holdfast.cluster.drill import DRILL_KEY, DRILL_LEVEL, Origin, begin_drill, in_drill, read_drill
+from holdfast.cluster.drill import DRILL_KEY, Origin, begin_drill, in_drill
 from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config
 from holdfast.storage.batch import Precondition, Put
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.feature_level import FLOOR_LEVEL, level_of, with_level
 from holdfast.storage.keys import cluster_key
 
 INITIAL_ID_KEY = cluster_key("initial-id")
@@ -41,18 +41,12 @@ def reason_for_sealing(state: StateMachine) -> str:
     )
 
 
-def check_drill_supported(level: FeatureLevel) -> None:
-    """Raise FailedPrecondition unless all members of a cluster at this level can restore a snapshot for a drill."""
-    level.require(DRILL_LEVEL, "restoring a snapshot for a drill")
-
-
 def with_copy_records(restoration: Restoration, state: StateMachine, file_seal: bytes, *, drill: bool) -> Restoration:
     """Amend a restore so that the cluster keeps its `copy_id` and a drill in progress, or begins one on request.
 
-    file_seal: the seal record in the snapshot.
+    file_seal: the seal record in the snapshot. If the cluster takes it, its level is raised to the floor in the same
+        entry, because the next leader may run the previous release, which would not raise it.
     """
-    if state.feature_level < DRILL_LEVEL:
-        return restoration
     seal = state.get(SEAL_KEY)
     assert seal is not None, "the keys were compared"
     overrides = {put.key: put for put in restoration.overrides}
@@ -60,9 +54,10 @@ def with_copy_records(restoration: Restoration, state: StateMachine, file_seal: 
         own_id = decode_config(seal.value).cluster_id
         takes_id = own_id != decode_config(file_seal).cluster_id
         overrides[INITIAL_ID_KEY] = Put(INITIAL_ID_KEY, _initial_id(state) or (own_id.encode() if takes_id else b""))
-    if drill or read_drill(state) is not None:
-        records = begin_drill(Origin.RESTORE, file_seal if restoration.replace_keys else seal.value)
-        overrides |= {put.key: put for put in records}
+        if level_of(file_seal) < FLOOR_LEVEL:
+            overrides[SEAL_KEY] = Put(SEAL_KEY, with_level(file_seal, FLOOR_LEVEL))
+    if drill or in_drill(state):
+        overrides[DRILL_KEY] = begin_drill(Origin.RESTORE)
     if not overrides:
         return restoration
     return msgspec.structs.replace(

@@ -37,7 +37,7 @@ from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot import merge
 from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Compare, Restoring, amend
-from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
+from holdfast.cluster.snapshot.copies import with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.cluster.snapshot.spool import Spool
@@ -156,8 +156,6 @@ class Restorer:
         Raises FailedPrecondition if the keys do not match, Unavailable if no majority can unpack the file, NotLeader or
         Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
         """
-        if drill:
-            check_drill_supported(self._raft.state.feature_level)
         if self._lock.locked():
             raise Conflict("a restore is in progress: wait until it is done, and check its outcome")
         async with self._lock:

@@ -66,7 +66,12 @@ def build_consensus(base: BaseParts, host: Host, later: Later) -> ConsensusParts
     base.metrics.add_collector(clock_sync)
     base.metrics.add_collector(LeadershipMeter(raft, base.runtime.monotonic))
     instrumented = InstrumentedConsensus(raft, base.metrics, base.runtime, clock_sync)
-    seal = SealManager(instrumented, runtime=base.runtime, cluster_name=config.cluster_name)
+    seal = SealManager(
+        instrumented,
+        runtime=base.runtime,
+        cluster_name=config.cluster_name,
+        read_level=lambda: raft.state.feature_level,
+    )
     changes = _observe_changes(raft, instrumented, seal, base.runtime)
     barrier = partial(_get_barrier, config, raft, later)
     initialization_gate = InitializationGate(raft, seal)

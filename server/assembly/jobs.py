@@ -41,6 +41,7 @@ def list_jobs(
         Job("certificate files", base.certificates.reload_if_changed),
         Job("versions", unless_secondary(leader.versions.step)),
         *leader.snapshots.list_jobs(),
+        Job("feature level floor", consensus.feature_level.raise_to_floor),
         Job("feature level", consensus.replication.idle_unless_replicating(consensus.feature_level.step)),
         Job("addresses", AddressUpdater(config, consensus.raft, base.network).step),
         Job("nearer leader", NearerLeader(consensus.instrumented, base.network, base.runtime).step),

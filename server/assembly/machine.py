@@ -36,7 +36,7 @@ from holdfast.server.config import (
     disk_reserve_bytes,
     raft_timing,
 )
-from holdfast.server.process import identity
+from holdfast.server.process import identity, upgrade_copy
 from holdfast.server.process.disk import DiskWatch
 from holdfast.server.process.memory import overwrite_freed_memory_soon
 from holdfast.server.process.setup import DataFolder
@@ -56,6 +56,7 @@ class Machine(Host):
         data_dir = Path(config.data_dir)
         with ExitStack() as held:
             folder = held.enter_context(DataFolder(data_dir))
+            upgrade_copy.save_if_below_floor(data_dir)
             identity.claim(
                 data_dir, node_id=config.node_id, cluster_name=config.cluster_name, throwaway=config.chaos.throwaway
             )

@@ -1,4 +1,4 @@
-"""`sys/feature-level`: reports which members and secondaries support the next feature level, and raises the level."""
+"""Raises the feature level: to the floor by itself, and further on a request to `sys/feature-level`."""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,6 +7,7 @@ from typing import Any
 
 import structlog
 
+from holdfast.cluster.changes import POLL_S, IdlePause
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
@@ -16,14 +17,24 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response
 from holdfast.core.plugin.internal.contract import ActionContext, node_operation
-from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, Unimplemented
+from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument
 from holdfast.server.members.member_version import query_supported_level
 from holdfast.server.sys import sys_mount
 from holdfast.storage.batch import Batch, Precondition, Put
-from holdfast.storage.feature_level import NEWEST_LEVEL, SEAL_KEY, FeatureLevel, level_of, with_level
+from holdfast.storage.feature_level import (
+    FLOOR_LEVEL,
+    NEWEST_LEVEL,
+    SEAL_KEY,
+    FeatureLevel,
+    level_of,
+    with_level,
+)
 
 MEMBER_TIMEOUT_S = 2.0
 SURVEY_INTERVAL_S = 2.0
+COMMIT_S = 10.0
+FLOOR_RETRY_S = 0.2
+"""How often a node below the floor checks whether it has become the leader."""
 REPORT_AGE_MAX_S = 15.0
 """A secondary whose last report is older than this may have been downgraded since."""
 
@@ -75,6 +86,30 @@ class FeatureLevelManager:
             f"The cluster is at feature level {level:d}, and this node supports level {NEWEST_LEVEL:d}. When every node"
             f" and secondary is upgraded, run `holdfast operator feature-level raise`{where}."
         )
+
+    async def raise_to_floor(self) -> float:
+        """On the leader, raise a level that is below the floor. Return the time until the next check.
+
+        No node serves below the floor, so nobody could remove a dead member or revoke a lost secondary. This therefore
+        needs no key and asks no one: the majority that commits the write runs this release or the previous one.
+        """
+        seal = self._raft.state.get(SEAL_KEY)
+        if seal is None or (current := level_of(seal.value)) >= FLOOR_LEVEL:
+            return IdlePause(POLL_S)
+        if self._raft.leader_term():  # it has applied every entry of earlier leaders
+            batch = Batch(
+                puts=(Put(SEAL_KEY, with_level(seal.value, FLOOR_LEVEL)),),
+                preconditions=(Precondition(SEAL_KEY, seal.revision),),
+            )
+            if isinstance(await self._raft.propose(batch, timeout_s=COMMIT_S), Applied):
+                _log.warning(
+                    "feature_level_raised",
+                    previous=int(current),
+                    feature_level=int(FLOOR_LEVEL),
+                    message="releases before 0.9.0 cannot open this data: each node's copy from before the upgrade is"
+                    " the way back to them",
+                )
+        return FLOOR_RETRY_S
 
     async def step(self) -> float:
         """On a secondary's leader, update the supported feature level that this cluster reports to its primary.
@@ -138,8 +173,6 @@ class FeatureLevelManager:
             return int(NEWEST_LEVEL)
         try:
             return await query_supported_level(self._calls, node_id, timeout_s=MEMBER_TIMEOUT_S)
-        except Unimplemented:
-            return int(FeatureLevel.V0_2)
         except HoldfastError:
             return UNKNOWN
 

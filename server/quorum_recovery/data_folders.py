@@ -26,7 +26,7 @@ from holdfast.common.file_kinds import exists
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, Fatal, InvalidArgument
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
 from holdfast.server.config import parse_address
-from holdfast.server.process import identity
+from holdfast.server.process import identity, upgrade_copy
 from holdfast.server.process.setup import DataFolder
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.rocksdb import RocksStore
@@ -63,7 +63,9 @@ class Stopped:
 def opened(data_dir: Path) -> Iterator[Stopped]:
     """Lock a stopped node's folder and read all of it.
 
-    Like a starting node, this completes or rolls back an operation that a crash interrupted; it changes nothing else.
+    Like a starting node, this saves a copy of data below the floor, and completes or rolls back an operation that a
+    crash interrupted. It changes nothing else.
+
     Raises FailedPrecondition if the folder is not a cluster member's, ConfigError if a node is running on it, and
     Corruption if it is damaged.
     """
@@ -84,6 +86,7 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
                 f"{data_dir}: {owner.node_id} was removed by an earlier recovery. Omit this data folder"
             )
         try:
+            upgrade_copy.save_if_below_floor(data_dir)
             journal_store = RocksStore.open(data_dir / "journal")
             held.callback(journal_store.close)
             home = RocksHome.open(data_dir / "state")

@@ -1,8 +1,6 @@
 """Decides whether a promotion begins a drill."""
 
-from collections.abc import Awaitable, Callable
-
-from holdfast.cluster.drill import DRILL_LEVEL, in_drill
+from holdfast.cluster.drill import in_drill
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition
@@ -14,14 +12,13 @@ DRILL_WARNING = (
 
 
 class DrillPromotion:
-    """check_members: returns the highest feature level that all members support; raises FailedPrecondition."""
+    """Chooses between a drill and production for the promotion of this secondary."""
 
-    def __init__(self, replication: Replication, raft: RaftNode, check_members: Callable[[], Awaitable[int]]) -> None:
+    def __init__(self, replication: Replication, raft: RaftNode) -> None:
         self._replication = replication
         self._raft = raft
-        self._check_members = check_members
 
-    async def decide(self, *, requested: bool | None, force: bool) -> bool:
+    def decide(self, *, requested: bool | None, force: bool) -> bool:
         """Return whether this secondary is promoted into a drill. Raise FailedPrecondition if it should be and cannot.
 
         requested: the operator's choice; None for a drill if and only if this cluster knows that it was revoked.
@@ -38,11 +35,6 @@ class DrillPromotion:
             return False
         if not revoked:
             self._check_may_be_revoked(force=force)
-        if self._raft.state.feature_level < DRILL_LEVEL and await self._check_members() < DRILL_LEVEL:
-            raise FailedPrecondition(
-                "this revoked secondary cannot be promoted into a drill, because some of its nodes run a release that"
-                " would act as production: upgrade them, or promote it as production with drill=false"
-            )
         return True
 
     def _check_may_be_revoked(self, *, force: bool) -> None:
@@ -55,6 +47,6 @@ class DrillPromotion:
         if not force:
             raise FailedPrecondition(
                 "only a revoked secondary can be promoted into a drill, and this one has not been told of a"
-                " revocation: revoke it at the primary. If you have, and the primary cannot reach this cluster or runs"
-                " a release before 0.4.0, add force"
+                " revocation: revoke it at the primary. If you have, and the primary cannot reach this cluster,"
+                " add force"
             )

@@ -157,7 +157,7 @@ class ReplicationPaths:
         self._replication = replication
         self._readiness = readiness
         self._promoter = Promoter(replication, readiness, raft, lambda: seal.barrier)
-        self._drill = DrillPromotion(replication, raft, check_members)
+        self._drill = DrillPromotion(replication, raft)
         self._raft = raft
         self._consensus = consensus
         self._seal = seal
@@ -522,7 +522,7 @@ class ReplicationPaths:
     async def _promote_as(self, ctx: ActionContext, *, drill: bool | None, is_async: bool) -> Response:
         mode = await self._check_operation(ctx)
         force = ctx.data["force"]
-        is_drill = await self._drill.decide(requested=drill, force=force)
+        is_drill = self._drill.decide(requested=drill, force=force)
 
         async def promote() -> Response:
             replication_state, warnings = await self._promoter.promote(mode, force=force, drill=is_drill)

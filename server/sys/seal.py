@@ -79,6 +79,7 @@ def next_step(
     foreign_peers: Sequence[str] = (),
     initialization: str = "",
     majority_responds: bool = False,
+    floor_problem: str = "",
 ) -> str:
     """Return the most urgent advice for the operator, or an empty string if no action is needed.
 
@@ -89,6 +90,7 @@ def next_step(
     foreign_peers: the peers that have another history.
     initialization: the state of an unfinished self-initialization.
     majority_responds: as in ConsensusStatus.
+    floor_problem: why the feature level keeps the node from unsealing.
     """
     if foreign_peers:
         return f"{describe_foreign_peers(foreign_peers)}."
@@ -106,6 +108,8 @@ def next_step(
             "This node has not joined a cluster yet. At a member, run `holdfast operator raft join"
             f" {status.node_id} CLUSTER_ADDRESS API_ADDRESS`."
         )
+    if floor_problem:  # nodes of an old release look like a lost majority
+        return f"This node cannot be unsealed yet: {floor_problem}."
     if not status.leader_id or status.quorum_contact_age_s > CONTACT_LOST_S:
         advice = _NO_LEADER if majority_responds else _NO_MAJORITY
         return f"{advice} Unseal it after that." if status.sealed else advice
@@ -421,6 +425,7 @@ class SealPaths:
             foreign_peers=foreign_peers,
             majority_responds=consensus.majority_responds,
             initialization=initialization,
+            floor_problem=self._seal.explain_floor(),
         )
         step = f"{_advise_on_own_data(consensus) or step} {_advise_on_peers(consensus)}".strip()
         remaining_s = conditions.seconds_until_seal

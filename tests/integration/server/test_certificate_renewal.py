@@ -25,7 +25,7 @@ def shown(served: Running, port: int) -> int:
     certs = served.cluster.certs_dir
     context = ssl.create_default_context(cafile=served.cluster.ca_file)
     context.load_cert_chain(certs / "node-1.crt", certs / "node-1.key")
-    context.set_alpn_protocols(["holdfast-raft/1"] if port == served.cluster.nodes[0].cluster_port else ["h2"])
+    context.set_alpn_protocols(["holdfast-raft/2"] if port == served.cluster.nodes[0].cluster_port else ["h2"])
     with (
         socket.create_connection(("127.0.0.1", port), timeout=30) as plain,
         context.wrap_socket(plain, server_hostname="127.0.0.1") as connection,

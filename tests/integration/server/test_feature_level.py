@@ -1,4 +1,4 @@
-"""The feature level, with the real code of the releases: they reject newer data, and block raising the level."""
+"""The feature level, with the real code of the last release: it rejects newer data, and blocks raising the level."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -6,23 +6,19 @@ from pathlib import Path
 import pytest
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
-from support.released import RELEASES, SUPPORTED_LEVELS, install
+from support.released import LAST_RELEASE, install
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode, free_ports
-from holdfast.client.migration.snapshot.importer import check_cluster
-from holdfast.storage.feature_level import NEWEST_LEVEL
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 
 pytestmark = pytest.mark.slow
 
 EXIT_FATAL = 70
 REPLICATION = "sys/replication/dr"
-
-
-def rejection(release: str) -> str:
-    """Return a release's error message for data at the newest level."""
-    return f"unknown format {NEWEST_LEVEL:d}" if SUPPORTED_LEVELS[release] == 1 else f"feature level {NEWEST_LEVEL:d}"
+REJECTION = f"feature level {NEWEST_LEVEL:d}"
+"""In the release's error message for data at the newest level."""
 
 
 @pytest.fixture
@@ -31,28 +27,17 @@ def current() -> Iterator[Running]:
         yield running
 
 
-def released_cluster(release: str, count: int = 1):
+def released_cluster(count: int = 1):
     def prepare(cluster: LocalCluster) -> None:
         for node in cluster.nodes:
-            install(node, release)
+            install(node, LAST_RELEASE)
 
     return running_cluster(count, prepare=prepare)
 
 
-def releases(*, without: str = "") -> list:
-    """Return the releases below the newest level. CI runs only the last of them."""
-    names = sorted(name for name in RELEASES if SUPPORTED_LEVELS[name] < NEWEST_LEVEL and name != without)
-    return [name if name == names[-1] else pytest.param(name, marks=pytest.mark.exhaustive) for name in names]
-
-
-@pytest.fixture(params=releases())
-def release(request: pytest.FixtureRequest) -> str:
-    return request.param
-
-
 @pytest.fixture
-def old(release: str) -> Iterator[Running]:
-    with released_cluster(release) as running:
+def old() -> Iterator[Running]:
+    with released_cluster() as running:
         yield running
 
 
@@ -85,23 +70,19 @@ def save_snapshot(running: Running, file: Path) -> Path:
     return file
 
 
-def test_downgrade_works_until_feature_level_is_raised(old: Running, release: str, tmp_path: Path) -> None:
+def test_downgrade_works_until_feature_level_is_raised(old: Running, tmp_path: Path) -> None:
     node = old.cluster.nodes[0]
-    if SUPPORTED_LEVELS[release] == 1:
-        assert "upgrade every node first" in Holdfast(old)("operator feature-level status", code=2)
     restart(old, node, None)
     write(old, "secret/data/app", data={"written": "before raising"})
     write(old, "sys/rotate")
-    assert read(old, "sys/feature-level")["level"] == SUPPORTED_LEVELS[release]
+    assert read(old, "sys/feature-level")["level"] == FLOOR_LEVEL
     assert "holdfast operator feature-level raise" in Holdfast(old)("status")
+    assert not list(node.data_dir.glob("before-upgrade*")), "the release opens the directory itself"
     before = save_snapshot(old, tmp_path / "before.hfsnap")
 
-    restart(old, node, release)
+    restart(old, node, LAST_RELEASE)
     with old.client() as client:
         assert eventually(lambda: client.kv.get("app"), "the release serves").data == {"written": "before raising"}
-        if SUPPORTED_LEVELS[release] < 3:
-            with pytest.raises(errors.FailedPrecondition, match=r"upgrade it to Holdfast 0\.4"):
-                check_cluster(client)
 
     restart(old, node, None)
     assert "node-1" in Holdfast(old)("operator feature-level raise")
@@ -112,23 +93,23 @@ def test_downgrade_works_until_feature_level_is_raised(old: Running, release: st
     assert read(old, "sys/feature-level")["level"] == NEWEST_LEVEL, "a restore that keeps the keys keeps the level"
 
     node.stop()
-    install(node, release)
+    install(node, LAST_RELEASE)
     node.start()
     assert node.wait(120) == EXIT_FATAL
-    assert rejection(release) in node.log_tail()
+    assert REJECTION in node.log_tail()
     restart(old, node, None)
     assert read(old, "secret/data/app")["data"] == {"written": "before raising"}
 
 
 def test_release_rejects_the_snapshot_and_the_log_of_a_new_cluster(
-    old: Running, current: Running, release: str, tmp_path: Path
+    old: Running, current: Running, tmp_path: Path
 ) -> None:
     assert (read(current, "sys/feature-level")["level"], reminder(current)) == (NEWEST_LEVEL, "")
     snapshot = save_snapshot(current, tmp_path / "new.hfsnap")
     with old.client() as client:
         client.kv.put("app", {"still": "here"})
         rejected = Holdfast(old)("operator raft snapshot restore -yes -force", str(snapshot), code=2)
-        assert ("has format 2" if SUPPORTED_LEVELS[release] == 1 else rejection(release)) in rejected
+        assert REJECTION in rejected
         assert client.kv.get("app").data == {"still": "here"}
 
     restart(old, old.cluster.nodes[0], None)
@@ -137,28 +118,21 @@ def test_release_rejects_the_snapshot_and_the_log_of_a_new_cluster(
 
     joiner = LocalNode("node-2", current.cluster.directory / "node-2", *free_ports(3))
     current.cluster.add_node_files(joiner, founding=False)
-    install(joiner, release)
+    install(joiner, LAST_RELEASE)
     joiner.start()
     try:
         LocalCluster(current.cluster.directory, [joiner]).wait_listening()
         addresses = {"cluster_address": joiner.cluster_address, "api_address": joiner.api_address}
         write(current, "sys/storage/raft/join", node_id="node-2", **addresses)
-        if SUPPORTED_LEVELS[release] >= 4:
-            eventually(lambda: not joiner.running, "the release exits when the data arrives")
-            assert rejection(release) in joiner.log_tail(100)
-        else:
-            eventually(
-                lambda: "malformed" in joiner.log_tail(100), "the release cannot read messages with a history ID"
-            )
-            assert not current.seal_status(joiner).initialized
+        eventually(lambda: not joiner.running, "the release exits when the data arrives")
+        assert REJECTION in joiner.log_tail(100)
     finally:
         joiner.stop()
     write(current, "secret/data/app", data={"the cluster": "still serves"})
 
 
-@pytest.mark.parametrize("release", releases(without="0.1.0"))
-def test_the_level_is_raised_only_when_every_member_supports_it(release: str) -> None:
-    with released_cluster(release, 3) as running:
+def test_the_level_is_raised_only_when_every_member_supports_it() -> None:
+    with released_cluster(3) as running:
         first, second, third = running.cluster.nodes
         for node in (first, second):
             restart(running, node, None)
@@ -185,10 +159,8 @@ def follow(secondary: Running, primary: Running, name: str) -> None:
     write(secondary, f"{REPLICATION}/secondary/enable", token=token)
 
 
-@pytest.mark.parametrize("release", releases(without="0.1.0"))
-def test_secondaries_block_raising_the_level_and_follow_it(current: Running, release: str) -> None:
-    level = SUPPORTED_LEVELS[release]
-    with released_cluster(release) as london, released_cluster(release) as paris:
+def test_secondaries_block_raising_the_level_and_follow_it(current: Running) -> None:
+    with released_cluster() as london, released_cluster() as paris:
         write(london, f"{REPLICATION}/primary/enable")
         follow(paris, london, "paris")
         restart(london, london.cluster.nodes[0], None)
@@ -198,12 +170,12 @@ def test_secondaries_block_raising_the_level_and_follow_it(current: Running, rel
         def supported() -> dict[str, int]:
             return {one["name"]: one["supported_level"] for one in read(london, "sys/feature-level")["secondaries"]}
 
-        eventually(lambda: supported() == {"paris": level, "rome": NEWEST_LEVEL}, "both secondaries report")
+        eventually(lambda: supported() == {"paris": FLOOR_LEVEL, "rome": NEWEST_LEVEL}, "both secondaries report")
         with pytest.raises(errors.FailedPrecondition, match="secondary paris needs an upgrade"):
             write(london, "sys/feature-level")
         restart(paris, paris.cluster.nodes[0], None)
         eventually(lambda: write(london, "sys/feature-level"), "the level is raised")
         eventually(lambda: reminder(paris) == reminder(current) == "", "the secondaries follow")
 
-        with released_cluster(release) as late, pytest.raises(errors.FailedPrecondition, match=f"only level {level}"):
+        with released_cluster() as late, pytest.raises(errors.FailedPrecondition, match=f"only level {FLOOR_LEVEL}"):
             follow(late, london, "late")

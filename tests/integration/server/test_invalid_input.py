@@ -145,7 +145,7 @@ def test_certificate_from_foreign_ca_is_rejected_by_clients_and_peers(running: R
     node = running.cluster.nodes[1]
     context = ssl.create_default_context(cafile=str(running.cluster.ca_file))
     context.check_hostname = False
-    context.set_alpn_protocols(["holdfast-raft/1"])
+    context.set_alpn_protocols(["holdfast-raft/2"])
     context.load_cert_chain(foreign.certs_dir / "node-1.crt", foreign.certs_dir / "node-1.key")
     assert_closed_by_peer(node.cluster_port, context)
 
@@ -177,7 +177,7 @@ def test_unauthenticated_client_on_peer_port_is_rejected(running: Running, greet
         assert_closed_by_peer(node.cluster_port, None, greeting)
         anonymous = ssl.create_default_context(cafile=str(running.cluster.ca_file))
         anonymous.check_hostname = False
-        anonymous.set_alpn_protocols(["holdfast-raft/1"])
+        anonymous.set_alpn_protocols(["holdfast-raft/2"])
         assert_closed_by_peer(node.cluster_port, anonymous, greeting)
 
 
@@ -192,7 +192,7 @@ def test_peer_certificate_of_non_member_is_rejected(running: Running) -> None:
     context = ssl.create_default_context(cafile=str(running.cluster.ca_file))
     context.check_hostname = False
     context.load_cert_chain(certs / "stranger.crt", certs / "stranger.key")
-    context.set_alpn_protocols(["holdfast-raft/1"])
+    context.set_alpn_protocols(["holdfast-raft/2"])
     for node in running.cluster.nodes:  # during an election, a node accepts members that its log does not list yet
         eventually_passes(partial(assert_closed_by_peer, node.cluster_port, context), f"{node.node_id} rejects it")
 

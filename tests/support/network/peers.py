@@ -148,12 +148,24 @@ class RawPeerConnection:
 
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
+    awaits_greeting: bool = False
+
+    def greet(self) -> RawPeerConnection:
+        """In a Raft session, send an empty greeting, and have `frame` skip the other end's."""
+        tls = self.writer.get_extra_info("ssl_object")
+        if tls is not None and tls.selected_alpn_protocol() == Kind.RAFT.value:
+            self.send(b"")
+            self.awaits_greeting = True
+        return self
 
     def send(self, payload: bytes) -> None:
         self.writer.write(len(payload).to_bytes(4, "big") + payload)
 
     async def frame(self) -> bytes:
         """The next frame; b"" at the end of the stream."""
+        if self.awaits_greeting:
+            self.awaits_greeting = False
+            await self.frame()
         try:
             return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4), "big"))
         except asyncio.IncompleteReadError, ConnectionError, ssl.SSLError:
@@ -168,7 +180,7 @@ class RawPeerConnection:
 
 @contextlib.asynccontextmanager
 async def stranger(
-    address: str, context: ssl.SSLContext | None = None, *, source: str = "127.0.0.1"
+    address: str, context: ssl.SSLContext | None = None, *, source: str = "127.0.0.1", greets: bool = True
 ) -> AsyncIterator[RawPeerConnection]:
     """Connect to a peer port, with TLS when a context is given. source: the address that it comes from."""
     host, _, port = address.rpartition(":")
@@ -176,7 +188,8 @@ async def stranger(
         host, int(port), ssl=context, server_hostname="" if context else None, local_addr=(source, 0)
     )
     try:
-        yield RawPeerConnection(reader, writer)
+        connection = RawPeerConnection(reader, writer)
+        yield connection.greet() if greets else connection
     finally:
         writer.transport.abort()
         with contextlib.suppress(ConnectionError, ssl.SSLError):
@@ -192,7 +205,7 @@ async def impostor(
 
     async def session(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            await serve(RawPeerConnection(reader, writer))
+            await serve(RawPeerConnection(reader, writer).greet())
         finally:
             writer.transport.abort()
 

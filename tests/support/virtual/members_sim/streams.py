@@ -39,7 +39,7 @@ class Stream:
         self._information = {
             "peername": (peer, 0),
             "peercert": {"subject": ((("commonName", peer),),)},
-            "ssl_object": SimpleNamespace(selected_alpn_protocol=lambda: kind.protocols[0]),
+            "ssl_object": SimpleNamespace(selected_alpn_protocol=lambda: kind.value),
         }
         self.is_broken = False
         """Whether what this end sends is lost."""

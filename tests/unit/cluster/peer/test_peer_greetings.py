@@ -1,11 +1,12 @@
-"""Both ends of a Raft session exchange greetings, unless one is of a release without them."""
+"""Both ends of a Raft session exchange greetings. A release without them gets no session."""
 
 import pytest
+from structlog.testing import capture_logs
 from support.network.peers import Certs, RawPeerConnection, eventually, impostor, node, patient, stranger
 
 from holdfast.cluster.peer.greeter import Greeter
 from holdfast.cluster.peer.session import Opening
-from holdfast.cluster.peer.tls import GREETING_PROTOCOL, Kind
+from holdfast.cluster.peer.tls import Kind
 
 
 def recording(own: bytes, received: list[tuple[str, bytes]]) -> Greeter:
@@ -25,24 +26,26 @@ async def test_greetings_arrive_in_both_directions_also_with_a_rejection(certs: 
         assert one.connected("node-2") is is_admitted
 
 
-async def test_peer_without_greetings_is_sent_none(certs: Certs) -> None:
-    frames, received = [], []
+async def test_release_with_only_the_old_protocol_gets_no_session_and_the_log_has_the_step(certs: Certs) -> None:
+    dialled, dialling = certs.context("node-2", None, server=True), certs.context("node-2", None)
+    for context in (dialled, dialling):
+        context.set_alpn_protocols(["holdfast-raft/1"])
 
     async def released(peer: RawPeerConnection) -> None:
         peer.send(Opening.WELCOME.value)
-        frames.append(await peer.frame())
+        await peer.ended()
 
-    async with (
-        impostor(certs.context("node-2", Kind.RAFT, server=True), released) as address,
-        node(certs, "node-1", greeter=recording(b"one", received)) as one,
-    ):
-        one.network.set_peers({"node-2": address})
-        await eventually(lambda: one.connected("node-2"))
-        one.network.send("node-2", b"message")
-        async with stranger(one.network.address, certs.context("node-2", Kind.RAFT)) as visitor:
-            assert await visitor.frame() == Opening.WELCOME.value
-        await eventually(lambda: frames)
-        assert (frames[0], received) == (b"message", [])
+    with capture_logs() as logs:
+        async with impostor(dialled, released) as address, node(certs, "node-1") as one:
+            one.network.set_peers({"node-2": address})
+            async with stranger(one.network.address, dialling) as visitor:
+                visitor.send(b"a Raft message")
+                assert await visitor.frame() == b""
+            await eventually(lambda: one.network.stats().dial_failures.get("protocol"))
+            await eventually(lambda: one.network.stats().rejections.get("protocol"))
+            assert (one.events, one.messages) == ([], [])
+    explained = {line["event"] for line in logs if "stop all nodes" in line.get("detail", "")}
+    assert explained == {"peer_refused", "peer_unreachable"}
 
 
 @pytest.mark.parametrize("cause", ["malformed", "no_greeting"])
@@ -50,12 +53,11 @@ async def test_session_without_a_valid_greeting_is_closed(certs: Certs, cause: s
     def reject(_peer: str, _greeting: bytes) -> None:
         raise ValueError("not a greeting")
 
-    context = certs.context("node-2", None)
-    context.set_alpn_protocols([GREETING_PROTOCOL])
+    context = certs.context("node-2", Kind.RAFT)
     limits = patient(handshake_timeout_s=1.0) if cause == "no_greeting" else None
     async with (
         node(certs, "node-1", greeter=Greeter(lambda: b"one", reject), allow=lambda *_: True, limits=limits) as one,
-        stranger(one.network.address, context) as visitor,
+        stranger(one.network.address, context, greets=False) as visitor,
     ):
         assert await visitor.frame() == b"one"
         if cause == "malformed":

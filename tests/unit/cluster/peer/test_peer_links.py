@@ -203,7 +203,7 @@ async def test_an_older_connection_that_finishes_tls_later_does_not_displace_the
             async with stranger(one.network.address, context) as new:
                 assert await new.frame() == WELCOME
                 await old.writer.start_tls(context, server_hostname="")
-                await old.ended()
+                await old.greet().ended()
                 new.send(b"still here")
                 await eventually(lambda: one.messages)
                 assert one.network.stats().rejections == {"superseded": 1}

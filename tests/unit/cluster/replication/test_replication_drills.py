@@ -25,7 +25,7 @@ from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.server.replication.drill_promotion import DrillPromotion
 from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+from holdfast.storage.feature_level import FLOOR_LEVEL, SEAL_KEY, FeatureLevel, with_level
 
 
 class NoPeers:
@@ -60,23 +60,19 @@ async def revoke(primary: KeyedCluster, name: str) -> tuple[str, ...]:
     return await revoke_secondary(name, primary.parts["a"], primary.raft, primary.seal, primary.runtime("a"))
 
 
-async def decide(cluster: KeyedCluster, requested: bool | None, *, force: bool = False, supported: int = 3) -> Any:
+def decide(cluster: KeyedCluster, requested: bool | None, *, force: bool = False) -> Any:
     """Return whether a promotion would begin a drill, or "rejected"."""
-
-    async def check_members() -> int:
-        return supported
-
-    promotion = DrillPromotion(cluster.parts["a"], cluster.raft, check_members)
+    promotion = DrillPromotion(cluster.parts["a"], cluster.raft)
     try:
-        return await promotion.decide(requested=requested, force=force)
+        return promotion.decide(requested=requested, force=force)
     except FailedPrecondition:
         return "rejected"
 
 
-async def decisions(cluster: KeyedCluster) -> list[Any]:
+def decisions(cluster: KeyedCluster) -> list[Any]:
     """Return the decisions for `promote`, `-drill`, `-drill -force` and `-drill=false`."""
     flags = ((None, False), (True, False), (True, True), (False, False))
-    return [await decide(cluster, requested, force=force) for requested, force in flags]
+    return [decide(cluster, requested, force=force) for requested, force in flags]
 
 
 def record_callers(world: World) -> set[str]:
@@ -96,16 +92,16 @@ def record_callers(world: World) -> set[str]:
 async def test_only_a_revoked_secondary_is_promoted_into_a_drill(mode: Mode) -> None:
     async with clusters("A", "B", keys=True) as (a, b):
         await b.follow(a, mode)
-        assert await decisions(b) == [False, "rejected", "rejected", False]
+        assert decisions(b) == [False, "rejected", "rejected", False]
         b.disconnect(a)
         [warning] = await revoke(a, "B")
         assert "-force" in warning
         await until(lambda: b.parts["a"].receiver.progress.trouble, "B has lost contact")
-        assert await decisions(b) == [False, "rejected", True, False]
+        assert decisions(b) == [False, "rejected", True, False]
         b.reconnect(a)
         await until(lambda: b.parts["a"].revocations.is_revoked, "the notice arrives")
         await b.restart()
-        assert await decisions(b) == [True, True, True, False]
+        assert decisions(b) == [True, True, True, False]
 
 
 @virtual
@@ -125,18 +121,16 @@ async def test_a_late_notice_does_not_count_after_a_new_activation() -> None:
 
 
 @virtual
-async def test_a_promoted_drill_raises_the_level_and_announces_nothing_until_it_ends() -> None:
+async def test_a_promoted_drill_announces_nothing_until_it_ends() -> None:
     async with clusters("A", "B", keys=True) as (a, b):
-        await set_level(a, FeatureLevel.V0_3)
         await b.follow(a)
         await revoke(a, "B")
-        assert b.raft.state.feature_level is FeatureLevel.V0_3
-        assert (await decide(b, None, supported=2), await decide(b, None)) == ("rejected", True)
+        assert decide(b, None) is True
         await b.parts["a"].transitions.promote(force=False, drill=True)
         callers = record_callers(b.world)
         await b.restart()
         await asyncio.sleep(30)
-        assert (in_drill(b.raft.state), b.raft.state.feature_level, callers) == (True, FeatureLevel.V0_4, set())
+        assert (in_drill(b.raft.state), callers) == (True, set())
         with pytest.raises(FailedPrecondition, match="drill"):
             await b.parts["a"].transitions.invite("C", ttl_s=60)
         with pytest.raises(FailedPrecondition, match="drill"):
@@ -148,12 +142,10 @@ async def test_a_promoted_drill_raises_the_level_and_announces_nothing_until_it_
 @virtual
 async def test_a_restored_primary_in_a_drill_is_not_fenced_and_serves_no_secondary(tmp_path: Path) -> None:
     async with clusters("A", "B", "C", keys=True) as (a, b, c):
-        await set_level(a, FeatureLevel.V0_3)
         await b.follow(a)
         await a.parts["a"].transitions.stop_writes_after(10)
         await restore(c, a, tmp_path, drill=True)
         await asyncio.sleep(30)
-        assert c.raft.state.feature_level is FeatureLevel.V0_4
         c.parts["a"].fence.check_writes()
         for handler in c.world.ends["C", "a"].handlers.values():
             with pytest.raises(Unavailable, match="drill"):
@@ -170,7 +162,7 @@ async def test_a_restored_secondary_in_a_drill_does_not_report_to_the_primary(tm
         callers = record_callers(a.world)
         await restore(c, b, tmp_path, drill=True)
         await asyncio.sleep(10)
-        assert await decisions(c) == [True, True, True, "rejected"]
+        assert decisions(c) == [True, True, True, "rejected"]
         await c.parts["a"].transitions.promote(force=True, drill=True)
         await asyncio.sleep(10)
         assert callers - {"A"} == {"B"}  # the primary calls its secondary back
@@ -196,8 +188,8 @@ async def test_further_restores_keep_the_drill_and_the_copy_id(tmp_path: Path) -
 
 
 @virtual
-async def test_a_cluster_that_may_have_older_nodes_rejects_a_restore_for_a_drill(tmp_path: Path) -> None:
-    async with clusters("A", keys=True) as (a,):
-        await set_level(a, FeatureLevel.V0_3)
-        with pytest.raises(FailedPrecondition, match="feature level 3"):
-            await restore(a, a, tmp_path, drill=True)
+async def test_a_drill_from_an_old_snapshot_starts_at_the_floor(tmp_path: Path) -> None:
+    async with clusters("A", "B", keys=True) as (a, b):
+        await set_level(a, FeatureLevel.V0_2)
+        await restore(b, a, tmp_path, drill=True)
+        assert (in_drill(b.raft.state), b.raft.state.feature_level) == (True, FLOOR_LEVEL)
