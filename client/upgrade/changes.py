@@ -30,8 +30,8 @@ CHANGES = (
     Check(
         "Vault's API",
         _without_vault_mode(_name_vault_mode),
-        "The HTTP API gets Vault's statuses, response formats and defaults, and null clears a parameter."
-        " Test the programs that use it.",
+        "The HTTP API gets Vault's statuses, response formats and defaults, and null clears a list of"
+        " policies or other grants. Test the programs that use it.",
     ),
     Check(
         "audit format",

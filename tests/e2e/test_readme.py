@@ -87,7 +87,6 @@ def test_readme_demo_serves_fails_over_and_resumes(demonstration: Demonstration,
     assert len(re.findall(r"share \d  \S+", shown)) == 5
     assert "WARNING" in shown
     assert "admin" in shown
-    assert "Vault mode is on" in shown
     for private in (".demo/INSECURE-shares.txt", ".demo/env.sh"):
         assert (tmp_path / private).stat().st_mode & 0o777 == 0o600
 

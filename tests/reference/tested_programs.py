@@ -8,7 +8,7 @@ INTRODUCTION = """\
 Each program below ran unmodified against real nodes. The tables are generated from those tests, which
 `make test-programs` repeats before each release. A program that was written for Vault needs three things:
 
-1. [Vault mode](vault-mode.md), in which Holdfast uses Vault's rules and defaults. Many work without it too.
+1. [Vault mode](vault-mode.md), which a new or imported cluster has. Many work without it too.
 2. The cluster's address and CA certificate, usually as `VAULT_ADDR` and `VAULT_CACERT`. OpenTofu's key provider reads
    `BAO_ADDR` and `BAO_CACERT`, and a Java program needs the certificate in its trust store.
 3. Its own [login](../auth-methods/README.md) or [orphan token](../concepts/tokens.md#hierarchy-and-revocation). A child
@@ -22,15 +22,15 @@ Other parts of the release check test [Azure's SDK for Java and `az`](azure-clie
 [Terraform's AWS provider](aws-secrets-manager.md).
 
 ## If your program is not listed
-Try it against a [development node](../getting-started/development-mode.md): `holdfast server -dev -dev-vault-mode`.
+Try it against a [development node](../getting-started/development-mode.md): `holdfast server -dev`.
 consul-template works, but has no automated test. The `bao` command is untested.
 
 | question | page |
 |---|---|
 | Does Holdfast have the engine, auth method or path? | [Supported features](vault-api.md#supported-features) |
 | Why is a parameter rejected or ignored? | [Vault parameters](vault-parameters.md) |
-| Why does it get another status, field or denial than from Vault? | [Vault mode](vault-mode.md) |
-| What still differs in Vault mode? | [Differences from Vault](vault-differences.md) |
+| Why is it denied what Vault allows? | [Vault mode](vault-mode.md) |
+| Why does it get another status or field? | [Differences from Vault](vault-differences.md) |
 | What happens to its requests during a failover? | [Failover](vault-api.md#failover) |"""
 
 HEADINGS = ["program", "version", "Vault mode on", "off", "what is tested"]

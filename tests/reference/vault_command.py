@@ -10,13 +10,13 @@ INTRODUCTION = f"""\
 ln -s "$(command -v holdfast-vault)" ~/.local/bin/vault
 ```
 
-Both packages install `holdfast-vault`, and the container image has the link. Turn on [Vault mode](vault-mode.md),
-so that the cluster behaves as Vault too. Vault's own command also keeps working against Holdfast.
+Both packages install `holdfast-vault`, and the container image has the link.
+Vault's own command also keeps working against Holdfast.
 
 It has the [commands and flags](commands.md) of `holdfast`, but the requests, exit codes and output of Vault
 {VAULT_VERSION}. Commands that Vault lacks, such as `operator attention`, behave as in `holdfast`, and need a node's
-address. So do `agent`, `proxy`, `events` and `monitor`. They use gRPC where `holdfast` does, so the rows of
-Vault mode that cover only Vault's API do not apply to them."""
+address. So do `agent`, `proxy`, `events` and `monitor`. They use gRPC where `holdfast` does, so they get
+[gRPC's behavior](vault-differences.md#grpc-and-vaults-api)."""
 
 
 def pages() -> dict[str, str]:

@@ -5,8 +5,8 @@ from support.differential.known import FOLDER, GENERAL, KnownDifference, load_kn
 from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
-This is what you can still notice in [Vault mode](vault-mode.md), compared with Vault 1.21 and apart from
-[unsupported features](vault-api.md#supported-features). For a particular program, start with
+This is what you can notice compared with Vault 1.21, apart from [unsupported features](vault-api.md#supported-features)
+and a cluster's [rules for policies](vault-mode.md). For a particular program, start with
 [Does my tool work?](tested-programs.md)
 
 **A node [seals itself](../operations/automatic-sealing.md)** after 15 seconds without a quorum, while Vault's stays
@@ -89,10 +89,54 @@ the login. | Compatibility: the ID token alone is accepted. |
 | [LDAP](../secrets-engines/ldap.md) | A library account's password is set at check-out. | Security: it is not stored. |
 | [Audit log](../operations/audit.md) | More values are hashed, and `error` is a fixed phrase. \
 | Security: no secret becomes readable. |
+| [Paths](vault-api.md) | A change whose path has an empty segment is rejected instead of redirected, and tuning needs \
+the mount's own path. | Security: an unset variable would select another object. |
+| [Quotas](../concepts/quotas.md) | A write keeps a quota's omitted `path`, and the omitted settings of \
+`sys/quotas/config`. | Security: changing one value must not make a quota global, or stop its audit entries. |
+| [Tokens](../concepts/tokens.md) | A write to `auth/token/lookup` needs `token`. Vault looks up the caller \
+without it. | Security: a service that validates its callers' tokens would accept a missing one. |
 | [Parameters](vault-api.md#parameters-and-errors) | `sign-verbatim` with `key_usage` set to `null` keeps the default \
 usages. | Security: Vault's certificate then allows every usage. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \
 | Security: the first attempt could leave a valid key that nothing deletes. |"""
+
+GRPC = """\
+## gRPC and Vault's API
+The `holdfast` command and the Python SDK use gRPC. `vault`, `holdfast-vault`, Vault's libraries, Terraform and the web
+UI use Vault's API. Both reach the same objects, but gRPC keeps what a write omits, and reports the values that apply.
+
+| subject | gRPC | Vault's API |
+|---|---|---|
+| `null` | counts as omitted | [clears some parameters](vault-api.md#parameters-and-errors) |
+| unset values | `[]`, `{}`, `""` or null | null or omitted, as in Vault |
+| a final slash in KV and the cubbyhole | is ignored | names a folder: a read gets 404, a write 400, and a deletion \
+does nothing |
+| an empty path segment | is rejected | is redirected for a read, login, revocation or seal |
+| reading a path below a mount in `sys/mounts` | finds nothing | returns that mount |
+| results of `sys/rotate`, `revoke-prefix` and others | are returned | status 204 |
+| a failing plugin or backend | a specific error, such as `UNAVAILABLE` | Vault's status, mostly 500 |
+| warnings about a stored setting | are in the response | are in the header `X-Holdfast-Warnings`, with status 204 |
+| a token's period | may exceed the maximum TTL | is capped at it |
+| renewal without an increment | the initial TTL | a login's current TTL, else that of the last renewal |
+| a token that the caller may not create | `PERMISSION_DENIED` | status 400 |
+| unseal keys | `hfs1.…` | hexadecimal and base64 |
+| OpenPGP messages | ASCII-armored | base64 |
+| cancelling a rekey | needs no nonce | needs the nonce for ten minutes |
+| `sys/step-down` on a single node | is rejected | succeeds |
+| `sys/metrics` in JSON | totals since the start | the last ten seconds |
+| `sys/loggers` | Holdfast's names | also Vault's |
+| `force_no_cache=false` with another tuning | resets it | keeps it |
+| a KV mount without a version | reports `version=1` | reports no option |
+| `lease_duration` in KV version 1 without a TTL | 0 | 32 days |
+| a new LDAP configuration | `request_timeout=10`, `tls13`, no filters | `90`, `tls12`, Vault's filters |
+| an LDAP token's `username` | in lower case | as typed |
+| an omitted `bound_claims_type` or `bound_service_account_namespace_selector` | is kept | is reset |
+| a new `jwt` role with `allowed_redirect_uris` and no `role_type` | accepts JWT logins | is an `oidc` role |
+| `local_secret_ids` of an existing AppRole | may be repeated | is rejected |
+| a CSR with several common names | the first is certified | the last is certified |
+| the hash of an EC issuer | follows `signature_bits` | follows the curve |
+| an `hmac` key without `key_size` | has 32 bytes | is rejected |
+| the default hash of an RSA SSH CA | SHA-512 | SHA-256 |"""
 
 
 def pages() -> dict[str, str]:
@@ -104,7 +148,7 @@ def pages() -> dict[str, str]:
             section, action = _classify(entry)
             rows[section].append([action, *(" ".join(text.split()) for text in (entry.difference, entry.reason))])
     sections = [f"## {title}\n{table(['when you', 'difference', 'reason'], sorted(rows[title]))}" for title in rows]
-    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, *sections, OTHER_PAGES)}
+    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, *sections, OTHER_PAGES, GRPC)}
 
 
 def _classify(entry: KnownDifference) -> tuple[str, str]:

@@ -11,9 +11,8 @@ A new cluster needs nothing from this page. Read it if your cluster was imported
 Vault mode is off.
 
 Two stored settings decide what a cluster's policies, roles and mounts permit. With Vault mode, they permit what they do
-in Vault 1.21. `strict_rules` keeps the rows "lists" and "templates" off, as in OpenBao: `deny` on `a/b/*` then also
-hides the names in `a/b/`. Statuses, response formats and audit entries depend on neither setting, and
-[some differences from Vault](vault-differences.md) always remain.
+in Vault 1.21. [`strict_rules`](#strict-rules) makes two exceptions. Apart from the [rows below](#rights), responses and
+audit entries depend on neither setting, and [some differences from Vault](vault-differences.md) always remain.
 
 | cluster | Vault mode | `strict_rules` |
 |---|---|---|
@@ -42,6 +41,10 @@ To initialize a cluster without one of the settings, write `vault_mode: false` o
 start a development server with `-dev-vault-mode=false` or `-dev-strict-rules=false`. `vault_mode: false` alone turns
 both off. The file never changes an initialized cluster.
 
+## Strict rules
+With `strict_rules`, the rows "lists" and "templates" stay off, as in OpenBao: `deny` on `a/b/*` then also hides the
+names in `a/b/`. Policies that were written for Vault can grant more or less with it, so preview the change.
+
 ## APIs
 Each row names the APIs that it covers. Any other API has the behavior under "off".
 
@@ -66,7 +69,7 @@ def pages() -> dict[str, str]:
     """Return the page, by file name."""
     changes = table(["subject", "APIs", "off", "on"], map(_row, CHANGES))
     rights = table(["mount", "in Vault mode", "paths"], _rights())
-    return {"vault-mode.md": page("Vault mode", INTRODUCTION, "## Differences", changes, CAPABILITIES, rights)}
+    return {"vault-mode.md": page("Vault mode", INTRODUCTION, "## Rights", changes, CAPABILITIES, rights)}
 
 
 def _row(change: Change) -> list[str]:

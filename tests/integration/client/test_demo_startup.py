@@ -52,7 +52,6 @@ def test_slow_and_interrupted_setup_is_completed(
         Demo(cluster).bring_up()
         printed = " ".join(capfd.readouterr().out.split())
         assert "password correct-horse-battery-staple" in printed
-        assert "Vault mode is on" not in printed, "a cluster has the mode only on request"
         assert (tmp_path / "demo/audit/node-1.log").stat().st_size
 
         commands: list[tuple[str, ...]] = []

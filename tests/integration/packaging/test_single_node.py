@@ -21,6 +21,7 @@ from support.pytest_plugins.prerequisites import ROOT, require
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.server.certificates import pki
+from holdfast.server.config import initial_mode
 from holdfast.server.config_file import load
 
 PREPARE = ROOT / "packaging/single-node/prepare"
@@ -82,8 +83,8 @@ def test_concurrent_runs_leave_one_private_configuration(prepared: Path) -> None
     assert {name: stat.S_IMODE((prepared / name).stat().st_mode) for name in read_tree(prepared)} == MODES
     assert {stat.S_IMODE(path.stat().st_mode) for path in (prepared, prepared / "tls")} == {0o755}
     config = load(prepared / "node.yaml")
-    assert (config.api.bind, config.cluster.bind, config.vault_mode) == ("127.0.0.1:8200", "127.0.0.1:8201", True)
-    assert (config.strict_rules, config.strict_requests) == (True, True)
+    assert (config.api.bind, config.cluster.bind) == ("127.0.0.1:8200", "127.0.0.1:8201")
+    assert (initial_mode(config), config.strict_requests) == ((True, True), True)
 
 
 @pytest.mark.parametrize("host", ["hostname=localhost", "hostname=holdfast", "ip=127.0.0.1", "ip=::1"])
