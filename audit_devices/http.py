@@ -19,6 +19,7 @@ from holdfast.common import http
 from holdfast.common.file_kinds import is_file
 from holdfast.common.path_threads import run_for_path
 from holdfast.common.proxy import node_proxy
+from holdfast.common.text_files import decode_text
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
@@ -196,11 +197,12 @@ def _authorization(path: str, destinations: Destinations) -> str:
     try:
         if not is_file(Path(path)):
             raise FileNotFoundError
-        with Path(path).open(encoding="ascii") as file:
-            value = file.read(2 * _AUTHORIZATION_BYTES_MAX).strip()
+        with Path(path).open("rb") as file:
+            content = file.read(2 * _AUTHORIZATION_BYTES_MAX)
     except OSError, ValueError:
         raise FailedPrecondition("authorization_file cannot be read on this node") from None
-    if not value or len(value) > _AUTHORIZATION_BYTES_MAX or not value.isprintable():
+    value = decode_text(content, "authorization_file", FailedPrecondition).strip()
+    if not value or len(value) > _AUTHORIZATION_BYTES_MAX or not (value.isascii() and value.isprintable()):
         raise FailedPrecondition("authorization_file must contain one line: the value of the Authorization header")
     if not _WITH_SCHEME.fullmatch(value) and not destinations.lists(path):
         raise FailedPrecondition(

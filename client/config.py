@@ -17,6 +17,7 @@ from typing import Any, Self
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
+from holdfast.common.text_files import decode_text
 
 DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
@@ -375,7 +376,7 @@ def read_token_file(path: Path) -> str:
         )
     if not content.strip():
         return ""
-    return checked_token(content.decode("utf-8-sig", "replace"))
+    return checked_token(decode_text(content, path, LocalError))
 
 
 def write_token_file(path: Path, token: str, *, end: str = "\n") -> None:

@@ -1,9 +1,9 @@
 """The encodings of OpenPGP messages and key files."""
 
 import base64
-import codecs
 from itertools import takewhile
 
+from holdfast.common.text_files import ErrorType, decode_text
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 
 
@@ -16,11 +16,9 @@ def dearmor(message: str) -> bytes | None:
     return decode_unpadded(body, STANDARD, strict=False)
 
 
-def decode_key_file(content: bytes) -> str:
-    """Return a public key file as text. A binary export is returned in base64."""
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell redirects output
-        return content.decode("utf-16", errors="replace").strip()
-    content = content.removeprefix(codecs.BOM_UTF8)
-    if content.isascii() or b"-----BEGIN" in content:
-        return content.decode(errors="replace").strip()
-    return base64.b64encode(content).decode()
+def decode_key_file(content: bytes, source: object, error: ErrorType = ValueError) -> str:
+    """Return a public key file as text. A binary export is returned in base64. Raises `error` for another encoding."""
+    begins_with_packet = b"\x80" <= content[:1] < b"\xef"  # byte-order marks begin with higher bytes
+    if begins_with_packet and b"-----BEGIN" not in content:
+        return base64.b64encode(content).decode()
+    return decode_text(content, source, error).strip()

@@ -4,6 +4,8 @@ import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from holdfast.common.text_files import decode_text
+
 _VARIABLE, _FILE, _LITERAL = "env://", "file://", "string://"
 
 
@@ -13,7 +15,7 @@ def is_reference(text: str) -> bool:
 
 
 def _read_text(path: Path) -> str:
-    return path.read_text(encoding="utf-8")
+    return decode_text(path.read_bytes(), path)
 
 
 def resolve(text: str, environment: Mapping[str, str] = os.environ, *, read: Callable[[Path], str] = _read_text) -> str:
@@ -29,8 +31,6 @@ def resolve(text: str, environment: Mapping[str, str] = os.environ, *, read: Cal
             value = read(path).strip()
         except OSError as error:
             raise ValueError(f"{path} cannot be read: {error.strerror}") from None
-        except UnicodeDecodeError:
-            raise ValueError(f"{path} is not text") from None
         if not value:
             raise ValueError(f"{path} is empty")
         return value

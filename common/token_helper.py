@@ -8,6 +8,7 @@ from pathlib import Path
 
 from holdfast.common.hcl.lexer import HclError
 from holdfast.common.hcl.parser import parse
+from holdfast.common.text_files import decode_text
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 
 _KEY = "token_helper"
@@ -56,11 +57,13 @@ def find_token_helper(
     """
     config = Path(os.path.expanduser(environment.get("VAULT_CONFIG_PATH") or home / ".vault"))
     try:
-        items = parse(config.read_text(errors="replace")).items
+        text = decode_text(config.read_bytes(), config, error)
     except FileNotFoundError, IsADirectoryError:
         return None
     except OSError as problem:
         raise error(f"cannot read {config}: {problem.strerror}.") from None
+    try:
+        items = parse(text).items
     except HclError, InvalidArgument:
         raise error(f'{config} is not valid HCL. It should be empty, or {_KEY} = "PATH".') from None
     for key in dict.fromkeys(item.key for item in items if item.key != _KEY):

@@ -20,6 +20,7 @@ from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
 from holdfast.common.empty_settings import EMPTY_SETTING, find_empty_settings
 from holdfast.common.file_kinds import is_directory, is_file
 from holdfast.common.insecure import FORBIDDEN
+from holdfast.common.text_files import decode_text
 from holdfast.common.yaml_loader import BoundedLoader, load_yaml
 from holdfast.gateways.http import settings as listener_settings
 from holdfast.server import vault_config
@@ -161,10 +162,7 @@ def _read_files(path: Path) -> dict[Path, str]:
 def _read_text(path: Path) -> str:
     if path.stat().st_size > CONFIG_BYTES_MAX:
         raise ConfigError(f"{path}: larger than {CONFIG_BYTES_MAX} bytes, so it is not a node configuration")
-    try:
-        return path.read_text(encoding="utf-8")
-    except UnicodeDecodeError as error:
-        raise ConfigError(f"{path}: not UTF-8 text (byte {error.start})") from error
+    return decode_text(path.read_bytes(), path, ConfigError)
 
 
 def _folder_of(files: Mapping[Path, str]) -> Path:

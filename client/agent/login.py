@@ -14,6 +14,7 @@ from holdfast.client.config import ClientConfig, checked_token
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
+from holdfast.common.text_files import decode_text
 from holdfast.proto.errors import HoldfastError
 
 log = logging.getLogger("holdfast.agent")
@@ -111,7 +112,7 @@ class Login:
         """Read the file that a setting names. With `removes`, delete the file; its content stays cached."""
         path = Path(str(self.method.config.get(name) or default))
         try:
-            self._read[name] = path.read_text(encoding="utf-8-sig").strip()
+            self._read[name] = decode_text(path.read_bytes(), path, LocalError).strip()
         except FileNotFoundError:
             if name not in self._read:
                 raise LocalError(f"{path} does not exist yet.", field=name) from None

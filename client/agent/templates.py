@@ -17,6 +17,7 @@ from holdfast.common.gotemplate.functions import Function
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.gotemplate.values import from_bytes, to_bytes
+from holdfast.common.text_files import MARK, decode_exact
 from holdfast.proto.errors import HoldfastError, Unauthenticated
 
 if TYPE_CHECKING:
@@ -102,7 +103,9 @@ class AgentTemplate:
         denied = [name for name in functions if any(fnmatchcase(name, pattern) for pattern in spec.denied_functions)]
         functions |= dict.fromkeys(denied, _deny)
         try:
-            source = from_bytes(Path(spec.source).read_bytes()).removeprefix("\ufeff") if spec.source else spec.contents
+            source = spec.contents
+            if spec.source:  # its line endings are those of the output
+                source = decode_exact(Path(spec.source).read_bytes(), spec.source, LocalError).removeprefix(MARK)
             self._template: Template = parse_template(
                 source, functions, strict=spec.strict, left=spec.left, right=spec.right
             )

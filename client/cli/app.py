@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.input.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
-from holdfast.client.cli.input.text import decode_document, decoded, input_line
+from holdfast.client.cli.input.data import FILE_BYTES_MAX, ParsedData, decode_data, parse_data
+from holdfast.client.cli.input.text import input_line
 from holdfast.client.cli.output.errors import (
     LOG_IN_STEP,
     Declined,
@@ -286,7 +286,7 @@ class InputReader:
             raise LocalError("standard input can be used for one value only.", field="data")
         self._used = True
         content = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
-        return decode_text(content, "standard input", decoded if key else decode_document)
+        return decode_data(content, "standard input")
 
 
 def _can_prompt() -> bool:

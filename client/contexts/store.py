@@ -23,6 +23,7 @@ from holdfast.client.contexts.model import NAME, Context, checked_name, parse_co
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
 from holdfast.common.file_kinds import exists
+from holdfast.common.text_files import decode_text
 
 _FILE_BYTES_MAX = 65_536
 _SHARING_RETRIES = 20
@@ -151,8 +152,9 @@ def _parse(content: bytes, path: Path) -> dict[str, Any]:
 
     if len(content) > _FILE_BYTES_MAX:
         raise LocalError(f"{path} is larger than {_FILE_BYTES_MAX:,} bytes.", field="context")
+    text = decode_text(content, path, LocalError)
     try:
-        document = json.loads(content, object_pairs_hook=unique)  # it detects UTF-16 and byte-order marks
+        document = json.loads(text, object_pairs_hook=unique)
     except json.JSONDecodeError as problem:
         raise LocalError(
             f"{path} is not valid JSON (line {problem.lineno}, column {problem.colno}). JSON needs straight double"
@@ -162,7 +164,7 @@ def _parse(content: bytes, path: Path) -> dict[str, Any]:
     except ValueError, RecursionError:
         document = None
     if not isinstance(document, dict):
-        raise LocalError(f"{path} must contain a JSON object, in UTF-8 or UTF-16.", field="context")
+        raise LocalError(f"{path} must contain a JSON object.", field="context")
     return document
 
 

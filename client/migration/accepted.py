@@ -4,9 +4,7 @@ An ID is a hash of the object and the cause. It omits what changes between two s
 and the accessors of tokens, so a difference that was accepted in a rehearsal is recognized at the cutover.
 """
 
-import codecs
 import hashlib
-import io
 import json
 import re
 from collections.abc import Iterator
@@ -14,6 +12,7 @@ from pathlib import Path
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common.migration.findings import Finding
+from holdfast.common.text_files import decode_lines
 
 _LINE_CHARS_MAX = 1 << 20
 _ID_DIGITS = 12
@@ -66,10 +65,8 @@ def _read_lines(file: Path) -> Iterator[str]:
     """Yield the beginning of each line, so that a huge file does not exhaust the memory. Raises LocalError."""
     try:
         with file.open("rb") as stream:
-            is_utf16 = stream.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
-            text = io.TextIOWrapper(stream, "utf-16" if is_utf16 else "utf-8-sig", errors="replace")
             begins_line = True
-            while part := text.readline(_LINE_CHARS_MAX):
+            for part in decode_lines(stream, file, LocalError, _LINE_CHARS_MAX):
                 if begins_line:
                     yield from part.splitlines()
                 begins_line = part.endswith("\n")

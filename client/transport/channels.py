@@ -1,6 +1,5 @@
 """gRPC channel setup: TLS, keepalive, fast reconnection and message size limits."""
 
-import codecs
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +9,7 @@ from holdfast.client.config import ClientConfig
 from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.client.transport.proxies import find_route
 from holdfast.client.transport.trust import default_roots
+from holdfast.common.text_files import decode_text
 
 ANSWER_BYTES_MAX = 128 * 1024 * 1024
 """The maximum response size: a batch of 100 secrets of 1 MiB, with headroom."""
@@ -81,11 +81,11 @@ def _read(path: Path | None, what: str, holds: bytes) -> bytes | None:
     if path is None:
         return None
     try:
-        content = path.read_bytes().removeprefix(codecs.BOM_UTF8)
+        content = path.read_bytes()
     except OSError as problem:
         raise LocalError(f"cannot read {what} {path}: {problem.strerror}.", field="tls") from None
     if b"-----BEGIN " not in content:
-        raise LocalError(f"{what} {path} is not a PEM file in ASCII or UTF-8.", field="tls")
+        raise LocalError(f"{what} {path} is not a PEM file. Save it as PEM text in UTF-8.", field="tls")
     if holds + b"-----" not in content:
         raise LocalError(f"{what} {path} contains no {holds.decode().lower()}. Is it the right file?", field="tls")
-    return content
+    return decode_text(content, path, LocalError).encode()

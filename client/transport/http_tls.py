@@ -1,12 +1,12 @@
 """The TLS context for the client's connections that do not use gRPC."""
 
-import codecs
 import contextlib
 import ssl
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.transport.trust import default_roots
+from holdfast.common.text_files import decode_text
 from holdfast.common.tls import client_context
 
 
@@ -15,7 +15,7 @@ def tls_context(config: ClientConfig, *, verify: bool = True) -> ssl.SSLContext:
     try:
         data = config.ca_data
         if config.ca_file is not None:
-            data = config.ca_file.read_bytes().removeprefix(codecs.BOM_UTF8).decode(errors="replace")
+            data = decode_text(config.ca_file.read_bytes(), config.ca_file, LocalError)
         context = client_context(cadata=data or " ") if data or config.ca_file else default_context()
         if config.client_cert_file is not None:
             context.load_cert_chain(config.client_cert_file, config.client_key_file)

@@ -86,7 +86,7 @@ class InitializeSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
 def load_recipients(settings: InitializeSettings) -> Recipients:
     """Read and test the OpenPGP keys. Raises InvalidArgument, or Unimplemented without the library."""
     try:
-        keys = [resolve(key, read=lambda path: decode_key_file(path.read_bytes())) for key in settings.pgp_keys]
+        keys = [resolve(key, read=lambda path: decode_key_file(path.read_bytes(), path)) for key in settings.pgp_keys]
     except ValueError as error:
         raise InvalidArgument(str(error)) from None
     return validate_recipients("pgp", keys, len(keys))

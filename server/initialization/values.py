@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.text_files import decode_exact
 from holdfast.proto.errors import InvalidArgument
 
 History = Mapping[str, Mapping[str, Any]]
@@ -101,11 +102,9 @@ def _read(source: _AnySource, history: History) -> Any:
         return os.environ.get(source.env_var, "")
     if isinstance(source, _File):
         try:
-            return Path(source.path).read_bytes().decode()
+            return decode_exact(Path(source.path).read_bytes(), source.path, InvalidArgument)
         except OSError as error:
             raise InvalidArgument(f"{source.path} cannot be read: {error.strerror}") from None
-        except UnicodeDecodeError:
-            raise InvalidArgument(f"{source.path} is not UTF-8 text") from None
     part = "request" if isinstance(source, _RequestField) else "response"
     selector = source.field_selector
     try:

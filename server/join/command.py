@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from holdfast.common.text_files import decode_text
 from holdfast.proto.errors import InvalidArgument
 
 
@@ -81,10 +82,10 @@ def join(
 
 def _read_argument(text: str) -> str:
     if text == "-":
-        return sys.stdin.readline()
+        return decode_text(sys.stdin.buffer.readline(), "standard input", InvalidArgument)
     if text.startswith("@"):
         try:
-            return Path(text[1:]).read_text()
-        except OSError, UnicodeDecodeError:
+            return decode_text(Path(text[1:]).read_bytes(), text[1:], InvalidArgument)
+        except OSError:
             raise InvalidArgument(f"{text[1:]} cannot be read", field="join-token") from None
     return text

@@ -32,7 +32,7 @@ def check_login(home: Path) -> None:
 
 
 def check_values_are_exact(home: Path) -> None:
-    (home / ".env").write_text(f'VALUE="{VALUE}"\n', encoding="utf-16", newline="\r\n")
+    (home / ".env").write_text(f'VALUE="{VALUE}"\n', encoding="utf-8-sig", newline="\r\n")
     holdfast("kv", "put", SECRET, f"@{home / '.env'}")
     assert holdfast("kv", "get", "-field=VALUE", SECRET) == VALUE
 

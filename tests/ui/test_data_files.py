@@ -18,7 +18,7 @@ from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.cli.data_files import FORMATS, format_file, format_of, parse_file
 from holdfast.client.cli.data_files.dotenv import shell_only_keys
-from holdfast.client.cli.input.text import decode_document
+from holdfast.client.cli.input.data import decode_data
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 from holdfast.engines.kv.merge import merge_patch
@@ -67,7 +67,7 @@ def attempt(function: Callable[..., Any], *arguments: Any) -> Any:
 
 def read_both(run_ui: RunUi, files: Sequence[bytes], file_format: str) -> list[tuple[Any, Any]]:
     def read(content: bytes) -> Any:
-        return parse_file(decode_document(content, "file"), file_format, "file")
+        return parse_file(decode_data(content, "file"), file_format, "file")
 
     by_ui = run_ui("read", [(content.hex(), file_format) for content in files])
     return list(zip((attempt(read, content) for content in files), by_ui, strict=True))
@@ -96,9 +96,7 @@ def random_data(rng: Random, literals: Sequence[Any] = LITERALS, depth: int = 2)
 
 def save(rng: Random, text: str) -> bytes:
     """Return the text with the line endings and the encoding of some editor."""
-    mark = rng.choice(["", "\ufeff"]) if text[:1].isascii() else "\ufeff"
-    text = mark + text.replace("\n", rng.choice(["\n", "\r\n", "\r"]))
-    return text.encode(rng.choice(["utf-8", "utf-16-le", "utf-16-be"]))
+    return text.replace("\n", rng.choice(["\n", "\r\n", "\r"])).encode(rng.choice(["utf-8", "utf-8-sig"]))
 
 
 def source_in_bash(texts: Sequence[str], folder: Path) -> list[dict[str, str] | None]:
@@ -246,7 +244,8 @@ def test_ambiguous_scalars_keep_their_text(run_ui: RunUi) -> None:
             "env",
             {b"A=1\nB=${q7}": "line 2: .*no earlier line", b"A=1\nq7": "line 2: expected NAME", b"#": "no NAME=VALUE"},
         ),
-        ("env", {b"A=q7\xe4": "Windows-1252", "A=q7".encode("utf-32"): "UTF-32", b"A='q7\r'\n": "carriage return"}),
+        ("env", dict.fromkeys(map("A=q7ä".encode, ("cp1252", "utf-16")), "Save it as UTF-8")),
+        ("env", {"A=q7".encode("utf-16-le"): "Save it as UTF-8", b"A='q7\r'\n": "carriage return"}),
         ("json", {b'{"a":1,\n"\\u0061":1}': "line 2: duplicate key", b'{"a":1,\n"a":2}': "line 2: duplicate key"}),
         ("json", {b'{"a":"q7",}': "trailing comma", b'{"a":NaN}': "not valid JSON", b'["q7"]': "JSON object"}),
         (

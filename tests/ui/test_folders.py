@@ -68,7 +68,7 @@ def test_folder_survives_import_and_export_in_both_formats(ui: Ui) -> None:
     assert name == "first.yaml"
 
     ui.open("/secrets/whole/second/?view=import")
-    preview_import(ui, text.encode("utf-16"), name)
+    preview_import(ui, text.encode("utf-8-sig"), name)
     ui.click("Import 6 secrets")
     ui.expect_text("6 created")
     ui.click("Preview")

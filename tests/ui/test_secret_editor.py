@@ -67,7 +67,7 @@ def test_import_preview_names_expanded_references(ui: Ui, api: Api) -> None:
 @pytest.mark.exhaustive
 def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_path: Path) -> None:
     put(api, "imported", name="old", stale="x")
-    (tmp_path / "app.yml").write_text('name: no\r\nvalue: "it\'s $5\\e[0m "\r\nzip: 007\r\n', encoding="utf-16")
+    (tmp_path / "app.yml").write_text('name: no\r\nvalue: "it\'s $5\\e[0m "\r\nzip: 007\r\n', encoding="utf-8-sig")
     page = ui.open("/secrets/edit/imported?view=edit")
     ui.click("Import YAML")
     page.get_by_label("File", exact=True).set_input_files(tmp_path / "app.yml")
@@ -99,7 +99,7 @@ def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_pa
         return subprocess.check_output(command, input=stdin, env=environment)
 
     expected = {"name": "no", "value": "it's $5\x1b[0m ", "zip": "007"}
-    run_kv("put", "-input-format=env", "edit-v1/copy", "-", stdin=exported.decode().encode("utf-16"))
+    run_kv("put", "-input-format=env", "edit-v1/copy", "-", stdin=exported.decode().encode("utf-8-sig"))
     assert get(api, "imported") == api.read("edit-v1/copy") == expected
     put(api, "imported", name="old")
     run_kv("patch", "edit/imported", f"@{tmp_path}/app.yml")

@@ -16,6 +16,7 @@ from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
 from holdfast.common.file_kinds import is_directory
+from holdfast.common.text_files import decode_text
 
 if TYPE_CHECKING:
     from holdfast.client.agent.settings import AgentSettings, LogSettings
@@ -164,15 +165,10 @@ def _files(path: Path) -> list[Path]:
 
 
 def _read(path: Path) -> str:
-    from holdfast.client.scanning.text import text_of
-
     try:
-        text = text_of(path.read_bytes())
+        return decode_text(path.read_bytes(), path, LocalError)
     except OSError as error:
         raise LocalError(f"cannot read {path}: {error.strerror}.", field="config") from None
-    if text is None:
-        raise LocalError(f"{path} is not a text file.", field="config")
-    return text
 
 
 def _client_config(app: App, settings: AgentSettings) -> ClientConfig:

@@ -11,7 +11,9 @@ from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.output.errors import EXIT_REMOTE
 from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.local_errors import LocalError
 from holdfast.client.notifications import Notifications
+from holdfast.common.text_files import decode_text
 from holdfast.proto.errors import InvalidArgument
 
 _SHOWN_ONCE = "Give this signing secret to the receiver. It cannot be read again."
@@ -78,7 +80,7 @@ def destinations(app: App) -> None:
 @notification.command(cls=Command, context_settings=SETTINGS)
 @click.argument("name")
 @click.option("--url", metavar="URL", help="The receiver's HTTPS URL, @FILE, or - for standard input.")
-@click.option("--receiver-ca", type=click.File(), metavar="FILE", help="The receiver's CA (PEM). Needs -url.")
+@click.option("--receiver-ca", type=click.File("rb"), metavar="FILE", help="The receiver's CA (PEM). Needs -url.")
 @click.option(
     "--authorization",
     metavar="VALUE",
@@ -94,7 +96,7 @@ def write(
     app: App,
     name: str,
     url: str | None,
-    receiver_ca: IO[str] | None,
+    receiver_ca: IO[bytes] | None,
     authorization: str | None,
     remove_authorization: bool,  # noqa: FBT001
     message_format: str | None,
@@ -123,11 +125,12 @@ def write(
         raise InvalidArgument(
             "-authorization is empty: give the header's value, or pass -remove-authorization", field="authorization"
         )
+    ca_cert = None if receiver_ca is None else decode_text(receiver_ca.read(), receiver_ca.name, LocalError)
     with _connect(app) as notifications:
         secret = notifications.write(
             name,
             url=credentials.get("url"),
-            ca_cert=None if receiver_ca is None else receiver_ca.read(),
+            ca_cert=ca_cert,
             authorization=credentials.get("authorization"),
             remove_authorization=remove_authorization,
             message_format=message_format,

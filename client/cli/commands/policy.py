@@ -14,11 +14,11 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
-from holdfast.client.cli.input.data import FILE_BYTES_MAX, decode_text
-from holdfast.client.cli.input.text import without_mark
+from holdfast.client.cli.input.data import FILE_BYTES_MAX, check_size
 from holdfast.client.cli.output.errors import EXIT_REMOTE, reading
 from holdfast.client.cli.output.formats import table
 from holdfast.client.local_errors import LocalError
+from holdfast.common.text_files import decode_text
 
 
 @click.group("policy", cls=Group, context_settings=SETTINGS)
@@ -274,7 +274,9 @@ def _read(file: str) -> str:
             content = opened.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise LocalError(f"cannot read {file}: {error.strerror}.", field="file") from None
-    return without_mark(decode_text(content, "standard input" if file == "-" else str(Path(file))))
+    source = "standard input" if file == "-" else str(Path(file))
+    check_size(content, source)
+    return decode_text(content, source, LocalError)
 
 
 def _replace(file: Path, text: str) -> None:

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from holdfast.client.scanning.scanner import Finding
 
 EXIT_FOUND = 1
+EXIT_SKIPPED = 3
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -36,7 +37,8 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
     """Find hard-coded secrets in files.
 
     Suggests commands that move them into Holdfast. Values are never shown. Lines with the comment `holdfast:allow` are
-    skipped. Exit codes: 0 nothing found, 1 secrets found, 2 a path cannot be read.
+    skipped. Exit codes: 0 nothing found, 1 secrets found, 2 a path cannot be read, 3 nothing found but a text file was
+    skipped, e.g. because it is not UTF-8.
 
     \b
     Examples:
@@ -44,7 +46,7 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
       holdfast scan -exclude='tests/*' -format=json src deploy
       holdfast scan -extract .env | holdfast kv put secret/myapp/env -
     """
-    from holdfast.client.scanning.files import Files
+    from holdfast.client.scanning.files import NOT_UTF8, Files
     from holdfast.client.scanning.scanner import findings, omitted_names
 
     files = Files(ignored=switches["ignored"], exclude=list(filter(None, exclude)))
@@ -60,7 +62,12 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
                     omitted += omitted_names(text, str(path), in_file) if switches["extract"] else []
         except OSError as problem:
             raise NotFound(f"cannot read {root}: {problem.strerror}.") from None
+    for path, reason in files.skipped.items():
+        advice = "Save it as UTF-8" if reason == NOT_UTF8 else "Check it yourself"
+        app.caution(f"{plain(str(path))} was not scanned, because it is {reason}. {advice}, or skip it with -exclude.")
     if switches["extract"]:
+        if files.skipped:
+            return EXIT_SKIPPED
         _extract(by_file)
         if omitted:
             app.caution(
@@ -70,8 +77,12 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
         return 0
     proposals = {name: _proposal(name, to) for name in by_file}
     left_out = dict(files.left_out)
-    app.show(_as_json(by_file, proposals, scanned, left_out), lambda: _as_text(by_file, proposals, scanned, left_out))
-    return EXIT_FOUND if by_file else 0
+    skipped = {str(path): reason for path, reason in files.skipped.items()}
+    report = _as_json(by_file, proposals, scanned, left_out) | {"skipped": skipped}
+    app.show(report, lambda: _as_text(by_file, proposals, scanned, left_out))
+    if by_file:
+        return EXIT_FOUND
+    return EXIT_SKIPPED if skipped else 0
 
 
 def _extract(data: Mapping[str, list[Finding]]) -> None:

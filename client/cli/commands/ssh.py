@@ -19,6 +19,7 @@ from holdfast.client.config import lookup
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import programs, signals
 from holdfast.common.file_kinds import exists
+from holdfast.common.text_files import decode_text
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
@@ -169,7 +170,7 @@ def _expand(home: Path, path: str) -> Path:
 def _read_public_key(path: Path) -> str:
     try:
         with path.open("rb") as file:
-            text = file.read(_KEY_BYTES_MAX).decode(errors="replace")
+            text = decode_text(file.read(_KEY_BYTES_MAX), path, LocalError)
     except OSError as error:
         raise LocalError(
             f"cannot read {path}: {error.strerror}. Create a key with ssh-keygen, or add -public-key-path.",

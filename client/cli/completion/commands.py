@@ -156,10 +156,10 @@ def install(environment: Mapping[str, str], home: Path) -> list[Path]:
         script.parent.mkdir(parents=True, exist_ok=True)
         script.write_text(SCRIPTS[shell])
         written.append(script)
-        if shell != "fish" and _line(script) not in (text := _text(start_up)):
-            gap = "" if text.endswith("\n") or not text else "\n"
-            with start_up.open("a") as file:
-                file.write(f"{gap}{_line(script)}")
+        if shell != "fish" and _line(script) not in (text := _read(start_up)):
+            gap = b"" if text.endswith(b"\n") or not text else b"\n"
+            with start_up.open("ab") as file:
+                file.write(gap + _line(script))
             written.append(start_up)
     return written
 
@@ -171,8 +171,8 @@ def uninstall(environment: Mapping[str, str], home: Path) -> list[Path]:
         if exists(script):
             script.unlink()
             changed.append(script)
-        if shell != "fish" and _line(script) in (text := _text(start_up)):
-            start_up.write_text(text.replace(_line(script), ""))
+        if shell != "fish" and _line(script) in (text := _read(start_up)):
+            start_up.write_bytes(text.replace(_line(script), b""))
             changed.append(start_up)
     return changed
 
@@ -188,12 +188,13 @@ def _shell_files(environment: Mapping[str, str], home: Path) -> dict[str, tuple[
     }
 
 
-def _line(script: Path) -> str:
-    return f"[ ! -r ~/{script.name} ] || . ~/{script.name}\n"
+def _line(script: Path) -> bytes:
+    return f"[ ! -r ~/{script.name} ] || . ~/{script.name}\n".encode()
 
 
-def _text(path: Path) -> str:
-    return path.read_text() if exists(path) else ""
+def _read(path: Path) -> bytes:
+    """Return a startup file undecoded, so that its other lines keep their bytes."""
+    return path.read_bytes() if exists(path) else b""
 
 
 def set_up(app: App, *, installing: bool) -> None:

@@ -10,9 +10,9 @@ from pathlib import PurePath
 from typing import Any
 
 from holdfast.client.cli.data_files.json_file import parse_json
-from holdfast.client.cli.input.text import without_mark
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
+from holdfast.common.text_files import MARK
 
 FORMATS = ("env", "json", "yaml")
 
@@ -35,7 +35,7 @@ def parse_file(
 
     note: receives a sentence for each kind of value that the user should check.
     """
-    text = without_mark(text).replace("\r\n" if "\n" in text else "\r", "\n")
+    text = text.removeprefix(MARK).replace("\r\n" if "\n" in text else "\r", "\n")
     if fenced := _CODE_FENCE.fullmatch(text):
         text = fenced[1] + fenced[2]  # lines keep their numbers
     if not text.strip():

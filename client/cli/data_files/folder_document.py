@@ -4,8 +4,6 @@ The document is a JSON or YAML mapping from each secret's path, relative to the 
 its top-level entries, and each piece goes to the parser of a single secret's file, so both have the same rules.
 """
 
-import codecs
-import io
 import re
 import string
 from collections.abc import Callable, Iterable, Iterator
@@ -17,9 +15,9 @@ from holdfast.client.cli.data_files import format_file
 from holdfast.client.cli.data_files.errors import DUPLICATE_KEY
 from holdfast.client.cli.data_files.json_file import parse_json
 from holdfast.client.cli.data_files.yaml_file import parse_yaml
-from holdfast.client.cli.input.text import decoded, without_mark
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
+from holdfast.common.text_files import decode_lines
 from holdfast.proto.errors import InvalidArgument
 
 _PIECE_CHARACTERS_MAX = 16 * json_codec.DATA_BYTES_MAX
@@ -32,7 +30,6 @@ _YAML_NO_ENTRY = re.compile(r"\s|[#%\]}]|(?:[-:]|---|\.\.\.)(?:\s|$)|$", re.ASCI
 """How a line at the outermost indentation begins if it does not begin an entry. To YAML, other spaces are text."""
 
 _CODE_FENCE = re.compile(r"```[\w. ]*\s*")
-_UNDECODED = re.compile("[\udc80-\udcff]")
 _CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
@@ -122,31 +119,9 @@ def _parse(piece: _Piece, parse: _Parser, source: str) -> dict[str, Any]:
 
 
 def _read_lines(file: BinaryIO, source: str) -> Iterator[str]:
-    """Yield the lines, long ones in parts. The encodings are those of `decode_document`."""
+    """Yield the lines from the start of the file, long ones in parts."""
     file.seek(0)
-    start = file.read(4)
-    file.seek(0)
-    if start in (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE):
-        decoded(start, source)  # raises the error for this encoding
-    if start.startswith(codecs.BOM_UTF16_LE) or start[1:2] == b"\0":
-        encoding = "utf-16-le"
-    else:
-        encoding = "utf-16-be" if start.startswith((codecs.BOM_UTF16_BE, b"\0")) else "utf-8"
-    text = io.TextIOWrapper(file, encoding, "surrogateescape")
-    number = 1
-    try:
-        line = without_mark(text.readline(json_codec.DATA_BYTES_MAX))
-        while line:
-            if _UNDECODED.search(line):
-                raise LocalError(f"{source}, line {number}: this is not UTF-8 text. Save it as UTF-8.", field="data")
-            yield line
-            number += line.endswith("\n")
-            line = text.readline(json_codec.DATA_BYTES_MAX)
-    except UnicodeDecodeError:
-        raise LocalError(f"{source} is not valid UTF-16 text. Save it as UTF-8 and retry.", field="data") from None
-    finally:
-        if not file.closed:
-            text.detach()
+    return decode_lines(file, source, LocalError, json_codec.DATA_BYTES_MAX)
 
 
 def _cut(lines: Iterator[str], source: str) -> Iterator[tuple[_Piece, _Parser]]:

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.client.cli.data_files import format_of, parse_file
-from holdfast.client.cli.input.text import MARK, decode_document, decoded
 from holdfast.client.local_errors import LocalError
+from holdfast.common.text_files import MARK, decode_exact
 
 FILE_BYTES_MAX = 1024 * 1024
 """The maximum size of a file or of standard input, in bytes. Equal to the maximum size of a secret."""
@@ -75,7 +75,7 @@ def parse_data(
             add_file(parse_file(read_input(""), file_format or "json", "standard input", notes.append))
         elif argument.startswith("@"):
             name = argument[1:]
-            text = _read_file(name, decode_document)
+            text = _read_file(name)
             add_file(parse_file(text, file_format or format_of(name), name, notes.append))
         else:
             key, equals, value = argument.partition("=")
@@ -118,7 +118,7 @@ def _value(key: str, value: str, read_input: Callable[[str], str]) -> tuple[bool
     if value == "-":
         return False, read_input(key)
     if value.startswith("@"):
-        return False, _read_file(value[1:], decoded)
+        return False, _read_file(value[1:])
     if value.startswith(("\\@", "\\-")):
         value = value[1:]
     return True, value
@@ -131,16 +131,22 @@ def _merge(fields: dict[str, Any], more: dict[str, Any]) -> None:
         fields[key] = value
 
 
-def _read_file(name: str, decode: Callable[[bytes, str], str]) -> str:
+def _read_file(name: str) -> str:
     try:
         with Path(os.path.expanduser(name)).open("rb") as file:
-            return decode_text(file.read(FILE_BYTES_MAX + 1), name, decode)
+            return decode_data(file.read(FILE_BYTES_MAX + 1), name)
     except OSError as problem:
         raise LocalError(f"cannot read {name}: {problem.strerror}.", field="data") from None
 
 
-def decode_text(content: bytes, source: str, decode: Callable[[bytes, str], str] = decoded) -> str:
-    """Decode `content`, by default as UTF-8. Raises LocalError if it is too large or invalid."""
+def decode_data(content: bytes, source: str) -> str:
+    """Decode a value or a document without changing it. Raises LocalError if it is too large or not UTF-8."""
+    check_size(content, source)
+    advice = "Encode binary data first, e.g. with base64."
+    return decode_exact(content, source, lambda problem: LocalError(f"{problem} {advice}", field="data"))
+
+
+def check_size(content: bytes, source: str) -> None:
+    """Raise LocalError if a file is too large."""
     if len(content) > FILE_BYTES_MAX:
         raise LocalError(f"{source} is larger than 1 MiB, the maximum size of a secret.", field="data")
-    return decode(content, source)

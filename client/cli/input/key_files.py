@@ -29,5 +29,5 @@ def read_key_files(names: str) -> list[str]:
             raise LocalError(f"cannot read {name}: {error.strerror}.", field="-pgp-keys") from None
         if len(raw) > _PGP_FILE_BYTES_MAX:
             raise LocalError(f"{name} is too large for a public key.", field="-pgp-keys")
-        keys.append(decode_key_file(raw))
+        keys.append(decode_key_file(raw, name, LocalError))
     return keys

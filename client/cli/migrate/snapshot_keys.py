@@ -6,11 +6,11 @@ from pathlib import Path
 
 from holdfast.client.cli.app import App, hidden
 from holdfast.client.cli.commands.server import find_holdfastd
-from holdfast.client.cli.input.text import decoded, without_mark
 from holdfast.client.migration.snapshot.auto_unseal import SEAL_TYPES, AutoUnseal
 from holdfast.client.migration.snapshot.errors import SnapshotError
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig, ShamirSeal
 from holdfast.client.migration.snapshot.unseal_keys import parse_key, parse_keys
+from holdfast.common.text_files import decode_text
 
 _INPUT_BYTES_MAX = 256 * 1024
 _PROMPT_MISTAKES_MAX = 3
@@ -61,7 +61,7 @@ def choose_seal(app: App, config: SealConfig, key_files: Sequence[Path], seal_co
 def _parse(content: bytes, source: str) -> list[bytes]:
     if len(content) > _INPUT_BYTES_MAX:
         raise SnapshotError(f"{source} is too large to be a list of unseal keys.")
-    return parse_keys(without_mark(decoded(content, source)), source)
+    return parse_keys(decode_text(content, source, SnapshotError), source)
 
 
 def _prompt_for_keys(app: App, threshold: int) -> list[bytes]:

@@ -22,6 +22,7 @@ from holdfast.client.config import lookup
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
+from holdfast.common.text_files import decode_text
 from holdfast.common.yaml_loader import load_yaml
 from holdfast.proto.errors import PermissionDenied, Unauthenticated, Unavailable
 
@@ -175,7 +176,7 @@ def _shape_from_cluster(app: App) -> dict[str, Any]:
 def _shape_from_file(path: Path) -> dict[str, Any]:
     """Read the drill settings from a node.yaml. Raises LocalError if the file is invalid."""
     try:
-        content = load_yaml(path.read_text())
+        content = load_yaml(decode_text(path.read_bytes(), path, LocalError))
         members = content.get("cluster", {}).get("initial_members") or []
         seal = content.get("seal") or {}
         grace_s = parse_duration(str(seal.get("quorum_loss_grace", "15s")), field="quorum_loss_grace").total_seconds()
@@ -188,7 +189,7 @@ def _shape_from_file(path: Path) -> dict[str, Any]:
             settings["seal-on-quorum-loss"] = bool(seal["seal_on_quorum_loss"])
     except OSError as problem:
         raise LocalError(f"cannot read {path}: {problem.strerror}.", field="config") from None
-    except yaml.YAMLError, AttributeError, TypeError, UnicodeDecodeError:
+    except yaml.YAMLError, AttributeError, TypeError:
         raise LocalError(
             f"{path} is not a valid node configuration; see `holdfastd --check-config`.", field="config"
         ) from None

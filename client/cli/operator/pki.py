@@ -7,9 +7,9 @@ import click
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
-from holdfast.client.cli.input.text import decoded, without_mark
 from holdfast.client.cli.output.formats import pairs
 from holdfast.client.local_errors import LocalError
+from holdfast.common.text_files import decode_text
 
 _PATH = "sys/cluster-ca"
 
@@ -79,6 +79,6 @@ def forget_ca(app: App) -> None:
 
 def _text(name: str, field: str) -> str:
     try:
-        return without_mark(decoded(Path(name).read_bytes(), name))
-    except OSError, UnicodeDecodeError:
-        raise LocalError(f"cannot read {name} as text.", field=field) from None
+        return decode_text(Path(name).read_bytes(), name, LocalError)
+    except OSError as problem:
+        raise LocalError(f"cannot read {name}: {problem.strerror}.", field=field) from None

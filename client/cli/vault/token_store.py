@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.client.config import TOKEN_BYTES_MAX, checked_token, write_token_file
 from holdfast.client.local_errors import LocalError
+from holdfast.common.text_files import decode_text
 
 if TYPE_CHECKING:
     from holdfast.common.token_helper import TokenHelper
@@ -50,8 +51,11 @@ class TokenStore:
     def _read_file(self) -> str:
         try:
             with self._file.open("rb") as file:
-                return file.read(TOKEN_BYTES_MAX + 1).decode("utf-8-sig", "replace")
+                return decode_text(file.read(TOKEN_BYTES_MAX + 1), self._file)
         except FileNotFoundError:
+            return ""
+        except ValueError as problem:
+            self._caution(f"the stored token is not used: {problem}")
             return ""
         except OSError as problem:
             raise LocalError(f"cannot read the token file {self._file}: {problem.strerror}.", field="token") from None

@@ -1,7 +1,6 @@
-"""Opens log files as text. Compression and encoding are recognized by content, because rotation tools rename files."""
+"""Opens log files as text. Compression is recognized by content, because rotation tools rename files."""
 
 import bz2
-import codecs
 import gzip
 import io
 import lzma
@@ -47,8 +46,11 @@ def open_log(file: Path) -> Iterator[IO[str]]:
         head = _head(stream)
         if opener := next((opener for magic, opener in _OPENERS.items() if head.startswith(magic)), None):
             stream = stack.enter_context(opener(stream))
-        is_utf16 = _head(stream).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
-        text = io.TextIOWrapper(stream, encoding="utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+        if b"\0" in _head(stream).lstrip(b"\0"):  # logrotate's copytruncate can leave NULs before the first line
+            raise LocalError(
+                f"{'standard input' if file == STANDARD_INPUT else file} is not UTF-8 text. Save it as UTF-8."
+            )
+        text = io.TextIOWrapper(stream, "utf-8-sig", errors="replace")  # a damaged line is reported, and skipped
         stack.callback(text.detach)
         yield text
 

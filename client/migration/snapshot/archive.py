@@ -106,7 +106,7 @@ class Archive:
         if not is_compressed:
             raise SnapshotError(
                 "the file is not a Vault snapshot. Pass the output of `vault operator raft snapshot save`,"
-                " `consul snapshot save` or `consul kv export`."
+                " `consul snapshot save` or `consul kv export`. If it is an export, save it as UTF-8."
             )
         raft_file = RaftFile(self._limits, self._progress, selection)
         self._store(raft_file.read(stream))

@@ -101,7 +101,7 @@ def read_state(stream: IO[bytes], limits: Limits) -> Iterator[Pair]:
 
 def is_export(start: bytes) -> bool:
     """Return whether a file begins like a JSON array."""
-    return start.decode(json.detect_encoding(start), errors="replace").lstrip().startswith("[")
+    return start.removeprefix(codecs.BOM_UTF8).lstrip().startswith(b"[") and b"\0" not in start[:2]
 
 
 def read_export(stream: io.BufferedReader, limits: Limits) -> Iterator[Pair]:
@@ -118,10 +118,10 @@ def read_export(stream: io.BufferedReader, limits: Limits) -> Iterator[Pair]:
 
 
 class _JsonArray:
-    """Iterates over a JSON array of objects, with about one chunk of it in memory. PowerShell writes UTF-16."""
+    """Iterates over a JSON array of objects, with about one chunk of it in memory."""
 
     def __init__(self, stream: io.BufferedReader, limits: Limits) -> None:
-        self._decoder = codecs.getincrementaldecoder(json.detect_encoding(stream.peek()))()
+        self._decoder = codecs.getincrementaldecoder("utf-8-sig")()
         self._chunks = read_chunks(stream)
         self._limits = limits
         self._size = 0
@@ -176,7 +176,7 @@ class _JsonArray:
         try:
             self._text = self._text[self._offset :] + self._decoder.decode(chunk)
         except UnicodeError:
-            raise MalformedRecord("the export is neither UTF-8 nor UTF-16") from None
+            raise SnapshotError("the export is not UTF-8 text. Save it as UTF-8.") from None
         self._offset = 0
         return bool(chunk)
 

@@ -13,6 +13,7 @@ import msgspec
 from holdfast.cluster.seal.providers.urls import check_endpoint, check_https
 from holdfast.common.insecure import Risk, url_risks
 from holdfast.common.references import is_reference
+from holdfast.common.text_files import decode_text
 
 _FILE_BYTES_MAX = 64 * 1024
 
@@ -173,15 +174,13 @@ def read_private(name: str) -> str:
             raise ValueError(
                 f"{name} is accessible to all users of this machine (mode {stat.S_IMODE(mode):04o}): chmod 0600"
             )
-        with path.open(encoding="utf-8") as file:
-            text = file.read(_FILE_BYTES_MAX + 1)
+        with path.open("rb") as file:
+            content = file.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
         raise ValueError(f"{name} cannot be read: {error.strerror or 'unknown error'}") from None
-    except UnicodeDecodeError:
-        raise ValueError(f"{name} is not text") from None
-    if len(text) > _FILE_BYTES_MAX:
+    if len(content) > _FILE_BYTES_MAX:
         raise ValueError(f"{name} is too large")
-    return text
+    return decode_text(content, name)
 
 
 def read_secret(*, file: str = "", variable: str = "") -> str:

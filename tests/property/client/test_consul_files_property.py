@@ -67,7 +67,7 @@ def read(content: bytes, path: str | None = None, limits: Limits = DEFAULT_LIMIT
     st.text("ab /é", max_size=6).map(lambda text: f"v{text}x"),
     st.dictionaries(st.text('aZ/ "\\],é😀', min_size=1), st.binary(min_size=1), max_size=5),
     st.integers(16, 300),
-    st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
+    st.sampled_from(["utf-8", "utf-8-sig"]),
 )
 def test_only_vaults_records_are_read(path: str, records: dict[str, bytes], chunk_bytes: int, encoding: str) -> None:
     records |= SEAL

@@ -12,7 +12,6 @@ from support.pytest_plugins.examples import examples
 
 from holdfast.client.scanning.names import can_be_secret
 from holdfast.client.scanning.scanner import by_name, findings
-from holdfast.client.scanning.text import text_of
 
 SECRETS = st.text(string.ascii_letters + string.digits + "_+/=.~^*@&%-", min_size=12, max_size=40).map(
     lambda text: f"q7{text}Zk9"
@@ -52,19 +51,6 @@ def test_any_text_can_be_scanned(text: str, file: str) -> None:
         assert one.value
         assert one.line <= len(lines)
         assert one.value not in one.masked
-
-
-@settings(max_examples=examples(100), deadline=None)
-@given(text=st.text(st.characters(min_codepoint=32, max_codepoint=0x2FFF), min_size=1))
-def test_text_with_byte_order_mark_is_decoded(text: str) -> None:
-    for encoding in ("utf-8-sig", "utf-16", "utf-32"):
-        assert text_of(text.encode(encoding)) == text
-
-
-@settings(max_examples=examples(200), deadline=None)
-@given(content=st.binary(max_size=300))
-def test_decoding_arbitrary_bytes_never_raises(content: bytes) -> None:
-    text_of(content)
 
 
 def escape_property(value: str) -> str:

@@ -45,13 +45,13 @@ def load(directory: Path, content: bytes) -> Recipients:
     return load_recipients(InitializeSettings(pgp_keys=(f"file://{file}",), requests=()))
 
 
-def test_key_file_is_read_in_each_encoding(gpg: Gpg, tmp_path: Path) -> None:
+def test_key_file_is_read_in_each_form(gpg: Gpg, tmp_path: Path) -> None:
     armored = gpg("--armor --export ann").decode()
     for content in (
         gpg("--export ann"),
         armored.encode("utf-8-sig"),
         armored.replace(" ", "\N{NO-BREAK SPACE}").encode(),
-        armored.replace("\n", "\r\n").encode("utf-16"),
+        armored.replace("\n", "\r\n").encode(),
         f"Élodie sent this key:\n{armored}".replace("\n", "\n  ").encode(),
     ):
         recipients = load(tmp_path, content)

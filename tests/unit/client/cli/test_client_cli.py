@@ -378,7 +378,7 @@ def test_windows_encodings_are_read_or_named_in_error(command: Holdfast, node: F
     assert command("policy", "fmt", str(policy)).code == 0
     assert policy.read_text().startswith("path")
     policy.write_text('path "a" {}\n', encoding="utf-16")
-    assert "UTF-16" in command("policy", "write", "a", str(policy)).err
+    assert "Save it as UTF-8" in command("policy", "write", "a", str(policy)).err
 
 
 def test_grpc_library_logging_is_suppressed(node: FakeNode, tmp_path: Path) -> None:

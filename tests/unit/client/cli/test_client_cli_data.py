@@ -57,10 +57,8 @@ def test_only_a_literal_value_of_a_secret_key_name_counts_as_exposed(argument: s
         (b'{"a": 1, "a": 2}', "duplicate key"),
         (b"[1]", "JSON object"),
         (b'{"a": ', "line 1"),
-        ('{"a": "ä"}'.encode("utf-16")[:-1], "UTF-16 text"),
-        ('{"a": "ä"}'.encode("utf-16-le")[:-1], "UTF-16 text"),
-        ('{"a": "ä"}'.encode("utf-32"), "UTF-32 text"),
-        ('{"a": 1,\n"b": "ä"}'.encode("cp1252"), "line 2.*Windows-1252"),
+        ('{"a": "b"}'.encode("utf-16-le"), "Save it as UTF-8"),
+        ('{"a": 1,\n"b": "ä"}'.encode("cp1252"), "line 2.*Save it as UTF-8"),
         (b" " * (FILE_BYTES_MAX + 1), "1 MiB"),
     ],
 )

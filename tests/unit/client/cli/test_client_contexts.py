@@ -160,7 +160,7 @@ def test_edited_context_keeps_its_token_only_for_the_same_servers(
     store: ContextStore, shell: Shell, change: dict[str, object], keeps_token: bool
 ) -> None:
     file = shell.directory / "context-a.json"
-    file.write_text(json.dumps(json.loads(file.read_text()) | change), encoding="utf-16")
+    file.write_text(json.dumps(json.loads(file.read_text()) | change), encoding="utf-8-sig")
     assert ClientConfig.from_context("a", {}, home=shell.home).token == ("token-a" if keeps_token else "")
     assert json.loads(shell("context show a -format=json").out)["token"] == ("stored" if keeps_token else "outdated")
 

@@ -77,7 +77,6 @@ def test_escape_at_the_cut_of_a_long_line_is_kept(padding: int) -> None:
     [
         json.dumps(SAMPLE),
         json.dumps(SAMPLE, indent="\t").replace("\n", "\r\n").encode("utf-8-sig"),
-        json.dumps(SAMPLE).encode("utf-16"),
         f"```json\n{json.dumps(SAMPLE)}\n```\n",
         "# note\n---\nshop:\n  b: '1'\n\n# more\nshop/db: {\n  password: x\n}\n...\n",
         "  shop:\r    b: '1'\r  shop/db:\r    password: x",
@@ -114,8 +113,8 @@ def test_unquoted_yaml_keeps_its_text() -> None:
         ('{"a": {}}{"b": {}, "c": {}}', "not valid JSON"),
         ("a: {}\n---\nb: {}\n", "second YAML document"),
         ("- a\n", "must contain a YAML mapping"),
-        (b"a:\n  k: hunter2\xe9\n", "line 2: this is not UTF-8"),
-        ("a: {}".encode("utf-32"), "UTF-32"),
+        (b"a:\n  k: hunter2\xe9\n", "not UTF-8 text .line 2"),
+        ("a: {}".encode("utf-16-le"), "Save it as UTF-8"),
         pytest.param(json.dumps({"a": {"k": "x" * 2**20}}), "at most 1048576", id="large"),
     ],
 )

@@ -67,9 +67,9 @@ def test_name_with_a_line_break_cannot_accept_another_difference(tmp_path: Path)
     assert read_accepted(tmp_path / "differences.txt") == {"a" * 12}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("line", ["0123456789ab", "0123456789AB\tZoë", "0123456789ab: retired", "0123456789ab;retired"])
-def test_accepted_file_in_another_encoding_case_or_separator(tmp_path: Path, encoding: str, line: str) -> None:
+def test_accepted_file_with_a_mark_or_another_case_or_separator(tmp_path: Path, encoding: str, line: str) -> None:
     (tmp_path / "accepted.txt").write_bytes(f"# für März\r\n{line}\r\n".encode(encoding))
     assert read_accepted(tmp_path / "accepted.txt") == {"0123456789ab"}
 

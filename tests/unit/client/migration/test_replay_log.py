@@ -89,7 +89,7 @@ def test_every_framing_compression_and_encoding_gives_the_same_entries(seed: int
     paths = ["".join(rng.choices(['"', "{", "}", "\\", "é", "\u2028", "😀", " [INFO] ", "a/"], k=6)) for _ in range(12)]
     texts = [rng.choice(FRAMINGS)(json.dumps(logged(path), ensure_ascii=rng.random() < 0.5)) for path in paths]
     text = ("\n".join(texts) + rng.choice(("", "\n"))).replace("\n", rng.choice(("\n", "\r\n")))
-    content = rng.choice(COMPRESSIONS)(text.encode(rng.choice(("utf-8", "utf-8-sig", "utf-16"))))
+    content = rng.choice(COMPRESSIONS)(text.encode(rng.choice(("utf-8", "utf-8-sig"))))
     entries, report = read(tmp_path / "log", content)
     assert (entries, report.unreadable) == ([entry(path) for path in paths], [])
 

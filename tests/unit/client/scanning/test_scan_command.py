@@ -59,21 +59,39 @@ def test_secrets_are_output_only_to_programs_and_one_file_at_a_time(folder: Path
     assert VALUE not in refused.out + refused.err
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "latin-1"])
-def test_every_encoding_is_read(folder: Path, encoding: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_utf8_is_read_with_or_without_a_mark(folder: Path, encoding: str) -> None:
     (folder / "settings.ini").write_bytes(f"; für den Betrieb\r\npassword={VALUE}\r\n".encode(encoding))
     assert places(scan("-format=json .")) == ["settings.ini:2"]
     assert scan("-extract settings.ini").json == {"password": VALUE}
 
 
-def test_binary_files_are_counted(folder: Path) -> None:
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1251"])
+def test_text_in_another_encoding_is_named_and_fails_the_scan(folder: Path, encoding: str) -> None:
+    (folder / "settings.ini").write_bytes(f"; настройки\r\npassword={VALUE}\r\n".encode(encoding))
+    ended = scan("-format=json .")
+    assert (ended.code, ended.json["skipped"]) == (3, {"settings.ini": "not UTF-8"})
+    assert re.search(r"settings\.ini was not scanned.*Save it as UTF-8", scan(".").err)
+    extracted = scan("-extract settings.ini")
+    assert (extracted.code, extracted.out) == (3, "")
+    assert scan("-exclude=settings.ini .").code == 0
+
+    (folder / "a.env").write_text(f"DB_PASSWORD={VALUE}\n")
+    ended = scan(".")
+    assert ended.code == 1
+    assert "settings.ini" in ended.err
+
+
+def test_binary_files_are_only_counted_and_large_text_files_are_named(folder: Path) -> None:
     (folder / "logo.png").write_bytes(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR" + bytes(range(256)))
-    (folder / "old.dat").write_bytes(bytes(range(1, 256)))
+    (folder / "old.dat").write_bytes(bytes(range(1, 256)) * 5000)
+    (folder / "app.exe").write_bytes(b"MZ\x90\0\x03\0\0\0" + "VS_VERSION_INFO".encode("utf-16-le"))
     with mock.patch.object(files, "FILE_BYTES_MAX", 1024**2):
+        ended = scan("-format=json .")
+        assert (ended.code, ended.json["left_out"], ended.err) == (0, {"binary": 3}, "")
         (folder / "big.log").write_bytes(b"x" * (1024**2 + 1))
         ended = scan("-format=json .")
-    assert ended.json["left_out"] == {"binary": 2, "larger than 1 MiB": 1}
-    assert ended.code == 0
+    assert (ended.code, ended.json["skipped"]) == (3, {"big.log": "larger than 1 MiB"})
 
 
 @pytest.mark.requires("git")

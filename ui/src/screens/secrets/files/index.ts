@@ -25,15 +25,14 @@ export function formatOfName(name: string): Format | undefined {
   return /(^|\.)env(rc)?($|[._-])/i.test(name) ? "env" : undefined;
 }
 
-/** Decode UTF-8 or UTF-16. Without a byte-order mark, the zero byte of the first ASCII character shows UTF-16. */
+/** Decode UTF-8. A NUL counts as another encoding, because UTF-16 without a byte-order mark is often valid UTF-8. */
 export function decodeFile(bytes: Uint8Array): string {
-  const start = bytes.slice(0, 4).join();
-  if (start === "255,254,0,0" || start === "0,0,254,255") throw new Error("The file is UTF-32 text. Save it as UTF-8.");
-  const encoding = /^(255,254|\d+,0)\b/.test(start) ? "utf-16le" : /^(254,255|0)\b/.test(start) ? "utf-16be" : "utf-8";
+  const notUtf8 = new Error("The file is not UTF-8 text. Save it as UTF-8.");
+  if (bytes.includes(0)) throw notUtf8;
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
-    throw new Error("The file is not UTF-8 or UTF-16 text. Convert other encodings, such as Windows-1252, to UTF-8.");
+    throw notUtf8;
   }
 }
 
