@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import requests
 from support.fakes.webhook_receiver import WebhookReceiver
 from support.processes.http_node import Node
 from support.processes.running import Running, eventually
@@ -97,12 +98,17 @@ def voters(folder: Path, tmp_path: Path) -> Iterator[Running]:
         node.kill()
 
 
+def is_outdated(running: Running, node: LocalNode) -> bool:
+    url = f"https://{node.api_address}/v1/sys/seal-status"
+    return bool(requests.get(url, verify=str(running.cluster.ca_file), timeout=60).json().get("outdated"))
+
+
 def test_voters_keep_their_membership_and_the_list_of_undone_changes(voters: Running, folder: Path, facts) -> None:
     for number, node in enumerate(voters.cluster.nodes, 1):
         shutil.move(folder / f"member-{number}/data", node.data_dir)
     start_and_unseal(voters, voters.cluster.nodes)
     for node in voters.cluster.nodes:
-        assert not voters.seal_status(node).outdated
+        assert not is_outdated(voters, node)
         with voters.client(node.api_address) as client:
             assert sorted(peer.node_id for peer in client.raft.list_peers().peers if peer.voter) == ["node-1", "node-2"]
             assert client.kv.get("joined").data == {"v": "two voters"}
@@ -118,4 +124,5 @@ def test_image_of_the_only_voter_remembers_that_it_is_outdated(voters: Running, 
     image = voters.cluster.nodes[0]
     shutil.move(folder / "image/data", image.data_dir)
     image.start()
-    eventually(lambda: voters.seal_status(image).outdated, "the node reports it")
+    LocalCluster(voters.cluster.directory, [image]).wait_listening()
+    eventually(lambda: is_outdated(voters, image), "the node reports it")
