@@ -1,5 +1,4 @@
 # Holdfast. `make help` lists the targets.
-PYTHON ?= python$(file < .python-version)
 VENV   ?= .venv
 BIN    := $(VENV)/bin
 NODES  ?= 3
@@ -9,17 +8,22 @@ SINCE  ?= HEAD
 TESTS  := $(addprefix tests/,ui installation e2e integration simulation fuzz property unit)
 # More processes than cores, because tests with real nodes often wait.
 JOBS   := 5
-PIP    := $(BIN)/pip --disable-pip-version-check -q
 PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
 PYTEST_BY_FILE := $(PYTEST) -n $(JOBS) --dist loadfile --no-loadscope-reorder
+# Any Python from 3.11 on, for the steps before $(VENV) exists. It is found from /, where pyenv ignores .python-version.
+ANY_PYTHON := $(shell for name in $(PYTHON) python3 $(addprefix python3.,14 15 13 12 11); do \
+  path=$$(realpath -s "$$(command -v $$name)" 2> /dev/null) && \
+  (cd / && "$$path" -c 'import sys, tomllib; print(sys.executable)' 2> /dev/null) && break; done)
+ifeq ($(ANY_PYTHON),)
+  $(error Python 3.11 or later is not in PATH. Install your distribution's python3)
+endif
 # The table in tests/tiers/release_parts.py defines these targets.
-GENERATED := PYTHONPATH=tests $(PYTHON) -m tiers.generated
+GENERATED := PYTHONPATH=tests "$(ANY_PYTHON)" -m tiers.generated
 GENERATED_TESTS := $(shell $(GENERATED) --names)
 BUILD_RUST_CLIENT := CARGO_PROFILE_DEV_DEBUG=0 cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
-INSTALL := PYTHON=$(PYTHON) packaging/install-locked
-NODE_EXTRAS := server,aws,azure,gcp,databases,mongodb,redis,pkcs11,ldap,radius,age,pgp
-COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
-  --no-emit-find-links --allow-unsafe --no-header $(if $(UPGRADE),--upgrade)
+UV := $(VENV)/tools/uv
+# --inexact keeps other packages, such as plugins. Without build isolation, the locked setuptools builds pysyncobj and Holdfast.
+SYNC = UV_PROJECT_ENVIRONMENT="$(abspath $(@D))" $(UV) sync -q --frozen --inexact --no-build-isolation --python $(BIN)/python
 
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
@@ -85,25 +89,31 @@ help: ## list the targets
 
 ##@ Setup and generated files
 
-$(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
-	@echo "installing into $(VENV) (a minute or two the first time)"
-	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the package name in release 0.1.0
-	@EDITABLE=1 $(INSTALL) $(VENV) run . server,databases
+$(UV): uv.lock
+	@"$(ANY_PYTHON)" packaging/toolchain.py uv $@
 	@touch $@
 
-$(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
-	@echo "installing Holdfast and the development tools into $(VENV) (a few minutes the first time)"
-	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the package name in release 0.1.0
-	@EDITABLE=1 PIP_COMPILE=false $(INSTALL) $(VENV) dev . $(NODE_EXTRAS),chaos,bench,dev
-	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true # on all cores, unlike pip
-	@touch $(VENV)/.run $@ # dev.txt contains run.txt
+$(VENV)/pyvenv.cfg: | $(UV)
+	@"$(ANY_PYTHON)" packaging/toolchain.py venv $(VENV) $(UV)
 
-$(VENV)/protoc/.installed: requirements/proto.txt
-	@$(INSTALL) $(@D) proto
+$(VENV)/.run: uv.lock pyproject.toml | $(UV) $(VENV)/pyvenv.cfg
+	@echo "installing into $(VENV)"
+	@$(SYNC) --only-group build --only-group pip
+	@$(SYNC) --no-default-groups --group run
 	@touch $@
 
-$(VENV)/docs/.installed: requirements/docs.txt
-	@$(INSTALL) $(@D) docs
+$(VENV)/.dev: $(VENV)/.run
+	@echo "installing the development tools into $(VENV)"
+	@$(SYNC) --group dev
+	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true # some files are not valid Python
+	@touch $@
+
+$(VENV)/protoc/.installed: requirements/lowest/uv.lock | $(UV) $(VENV)/pyvenv.cfg
+	@$(SYNC) --project requirements/lowest --only-group proto
+	@touch $@
+
+$(VENV)/docs/.installed: uv.lock | $(UV) $(VENV)/pyvenv.cfg
+	@$(SYNC) --only-group docs
 	@touch $@
 
 vault-versions: dev ## install Vault 1.19 and 2.0 for the exhaustive tests, if micromamba is installed
@@ -129,22 +139,15 @@ ui/node_modules/.package-lock.json: ui/package-lock.json
 ui: ui/node_modules/.package-lock.json ## build the web UI from ui/ into gateways/ui/static (needs Node.js)
 	@cd ui && npm run --silent build
 
-lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (UPGRADE=1 takes the latest releases)
-	@$(COMPILE) -o requirements/build.txt requirements/build.in
-	@$(COMPILE) -o requirements/proto.txt -c requirements/build.txt requirements/proto.in
-	@$(COMPILE) -o requirements/docs.txt -c requirements/build.txt requirements/docs.in
-	@$(COMPILE) -o requirements/run.txt --extra server,databases pyproject.toml
-	@$(COMPILE) -o requirements/dev.txt -c requirements/run.txt --all-extras pyproject.toml
-	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml
-	@$(COMPILE) -o requirements/dist.txt -c requirements/dev.txt requirements/dist.in
-	@$(COMPILE) -o requirements/lowest.txt -c requirements/lowest.in pyproject.toml
-	@$(COMPILE) -o requirements/client.txt -c requirements/dev.txt pyproject.toml
+lock: | $(UV) $(VENV)/pyvenv.cfg ## update uv.lock from pyproject.toml (UPGRADE=1 takes the latest releases)
+	@$(UV) lock --python $(BIN)/python $(if $(UPGRADE),--upgrade)
+	@$(UV) lock --python $(BIN)/python $(if $(UPGRADE),--upgrade) --project requirements/lowest
 
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist
 	@packaging/build-wheels $(VENV) . $(DIST)
 
 dist: ## build every file of a release from the last commit into an empty DIST=dist (root; TAG=vX.Y.Z must match the version; IMAGES="amd64 arm64")
-	@PYTHON=$(PYTHON) packaging/release/build $(DIST)
+	@packaging/release/build $(DIST)
 
 # Outside the checkout, because a node writes no audit log into its program's directory.
 CHAOS_REPORTS ?= $(HOME)/.cache/holdfast/chaos-reports

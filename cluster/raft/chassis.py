@@ -46,7 +46,7 @@ def check_source() -> None:
     if found != SOURCE_SHA256:
         raise ChassisMismatch(
             "the installed pysyncobj is not the 0.3.17 that this build was tested with (sha256 of syncobj.py"
-            f" is {found}); install requirements/run.txt with --require-hashes"
+            f" is {found}); install Holdfast with packaging/install-locked"
         )
 
 

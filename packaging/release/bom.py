@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import tomllib
 import uuid
 import zipfile
 from collections.abc import Iterator
@@ -129,7 +130,8 @@ def _list_ui_packages(wheel: Path) -> list[Component]:
 
 
 def _list_manual_packages() -> list[Component]:
-    versions = dict(re.findall(r"(?m)^([\w.-]+)==(\S+)", (_ROOT / "requirements/docs.txt").read_text()))
+    packages = tomllib.loads((_ROOT / "uv.lock").read_text())["package"]
+    versions = {package["name"]: package.get("version") for package in packages}
     return [_describe_library("pypi", name, versions[name]) for name in _MANUAL_ASSETS]
 
 

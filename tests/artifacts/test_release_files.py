@@ -15,6 +15,7 @@ from urllib.parse import unquote
 import pytest
 import yaml
 from cryptography.hazmat.backends.openssl import backend
+from support.locks import list_pins
 from support.pytest_plugins.prerequisites import ROOT, require
 
 from holdfast import __version__
@@ -71,7 +72,7 @@ def list_python_packages(root: Path) -> Packages:
 
 
 def list_locked() -> Packages:
-    pins = re.findall(r"(?m)^([\w.-]+)==(\S+)", (ROOT / "requirements/full.txt").read_text())
+    pins = list_pins("full").items()
     return parse_packages("\n".join(map(" ".join, pins))) | {("holdfast-secrets", __version__)}
 
 

@@ -4,8 +4,6 @@ Every environment comes from a lock file, so no result depends on what was publi
 """
 
 import os
-import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -35,10 +33,8 @@ class Environment:
         self.variables |= {"HOME": str(folder), "PATH": f"{folder / 'bin'}:{os.environ['PATH']}"}
         self._installer = {**os.environ, "PYTHON": python, "PIP_COMPILE": "false"}
 
-    def try_install(
-        self, lock: str, project: str | Path, extras: str = "", root: Path = ROOT
-    ) -> subprocess.CompletedProcess[str]:
-        command = [root / "packaging/install-locked", self.folder, lock, project, extras]
+    def try_install(self, lock: str, project: str | Path, extras: str = "") -> subprocess.CompletedProcess[str]:
+        command = [ROOT / "packaging/install-locked", self.folder, lock, project, extras]
         return subprocess.run(command, env=self._installer, capture_output=True, text=True, check=False)
 
     def install(self, lock: str, project: str | Path, extras: str = "") -> None:
@@ -195,15 +191,9 @@ def test_the_newest_python_runs_the_client(wheels: dict[str, Path], tmp_path: Pa
 
 @pytest.mark.exhaustive
 def test_incomplete_lock_file_is_detected(wheels: dict[str, Path], tmp_path: Path) -> None:
-    copy = tmp_path / "copy"
-    shutil.copytree(ROOT / "requirements", copy / "requirements")
-    (copy / "packaging").mkdir()
-    shutil.copy(ROOT / "packaging/install-locked", copy / "packaging")
-    complete = (ROOT / "requirements/lowest.txt").read_text()
-    (copy / "requirements/short.txt").write_text(re.sub(r"(?m)^pyyaml==.*\n(    .*\n)*", "", complete))
     environment = Environment(tmp_path / "environment")
-    for lock, extras, missing in (("short", "", "pyyaml"), ("lowest", "radius", "pyrad")):
-        done = environment.try_install(lock, wheels["holdfast-secrets"], extras, copy)
+    for lock, extras, missing in (("proto", "", "pyyaml"), ("lowest", "radius", "pyrad")):
+        done = environment.try_install(lock, wheels["holdfast-secrets"], extras)
         assert done.returncode == 1
         assert missing in done.stderr
-        assert f"requirements/{lock}.txt is incomplete" in done.stderr
+        assert f"the locked group {lock} is incomplete" in done.stderr

@@ -27,6 +27,7 @@ _WHOLE_NODE = ("server/assembly", "server/node.py")
 _OTHER_TESTS = {
     "*.md": "tests/unit/project/test_documents.py",
     "pyproject.toml": "tests/unit/project/test_requirements.py",
+    "uv.lock": "tests/unit/project/test_requirements.py",
     "requirements/*": "tests/unit/project/test_requirements.py",
     "proto/*": "tests/unit/project/test_project_rules.py",
     "proto/v1/*": "tests/unit/project/test_project_rules.py",

@@ -28,6 +28,7 @@ _FILES = {
     "mysql-server": [_VENV / "mysql/bin/mysqld"],  # on Debian, mysqld in PATH is MariaDB
     "mongodb": [_VENV / "mongodb/bin/mongod"],
     "valkey": [_VENV / "valkey/bin/valkey-server"],
+    "uv": [_VENV / "bin/uv"],  # the locked version
     "actionlint": [_VENV / "actionlint/bin/actionlint"],
     "consul": [_VENV / "consul/bin/consul"],
     "coredns": [_VENV / "coredns/bin/coredns"],

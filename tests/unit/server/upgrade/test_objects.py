@@ -29,7 +29,8 @@ from holdfast.server.requirements.stored import StoredRequirements
 from holdfast.server.upgrade.objects import Review, list_paths, review_objects
 from holdfast.storage.transaction import Transaction
 
-EXTRAS = re.search(r"NODE_EXTRAS := server,(.*)", (ROOT / "Makefile").read_text())[1].split(",")
+(FULL,) = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["full"]
+EXTRAS = FULL.removeprefix("holdfast-secrets[server,").removesuffix("]").split(",")
 CLOSED = "127.0.0.1:1"
 ACCOUNT = {"username": "a", "password": "b"}
 AWS = {"access_key": "AKIAAAAAAAAAAAAAAAAA", "secret_key": "b", "max_retries": 0}
