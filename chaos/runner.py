@@ -44,6 +44,9 @@ AGREEMENT_S = 20.0
 
 NODES_FOLDER = "nodes"
 
+_WITHOUT_VAULT_MODE = {"vault_mode": False}
+"""The workloads' policies and their models of tokens and KV versions assume the rules of this mode."""
+
 THROWAWAY = {"chaos": {"throwaway": True}}
 """The node configuration that lets the user who runs a node inspect its process."""
 
@@ -116,7 +119,7 @@ class Run:
     def _make(self, history: History) -> ChaosCluster:
         folder = self.settings.folder / NODES_FOLDER
         folder.mkdir(mode=0o700)
-        config = self.scenario.node_config
+        config = deep_merge(_WITHOUT_VAULT_MODE, self.scenario.node_config)
         if Capability.NETNS not in self.host.capabilities:  # the host inspects nodes to attribute connections
             config = deep_merge(config, THROWAWAY)
         cluster = ChaosCluster(folder, self.host, self.count, config)

@@ -116,6 +116,8 @@ class StartedHoldfast(Holdfast):
         settings: dict[str, object] = {"workers": workers} if workers else {}
         if vault_mode:
             settings["vault_mode"] = True
+        if not ref:  # the same mode as 0.9.0 has without these settings
+            settings |= {"vault_mode": vault_mode, "strict_rules": False}
         if usage_interval_s is not None:
             settings["telemetry"] = {"usage_interval": usage_interval_s}
         if plugin:

@@ -44,7 +44,7 @@ def pages() -> dict[str, str]:
 @functools.cache
 def openapi_paths() -> Json:
     """Return the OpenAPI paths of a node on which every engine and auth method is mounted."""
-    with tempfile.TemporaryDirectory() as folder, Node(Path(folder, "node")) as node:
+    with tempfile.TemporaryDirectory() as folder, Node(Path(folder, "node"), vault_mode=False) as node:
         catalog = node.read("sys/plugins/catalog")
         node.write("sys/mounts/kv", type="kv", options={"version": "1"})
         for kind, mount_table in (("secret", "mounts"), ("auth", "auth")):

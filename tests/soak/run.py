@@ -30,6 +30,7 @@ FAILED_ROUNDS_MAX = 0.01
 """The share of the rounds that may fail, for example during an election on an overloaded machine."""
 
 SETTINGS = {
+    "vault_mode": False,
     "cache_size": "512KiB",
     "raft": {"log_tail": 500, "election_timeout": "10s"},
     "seal": {"quorum_loss_grace": "10m"},

@@ -48,7 +48,7 @@ class Documents(NamedTuple):
 
 @pytest.fixture(scope="module")
 def documents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Documents]:
-    with Node(tmp_path_factory.mktemp("routes") / "node") as node:
+    with Node(tmp_path_factory.mktemp("routes") / "node", vault_mode=False) as node:
         yield Documents(node, *both_documents(node))
 
 

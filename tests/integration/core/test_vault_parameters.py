@@ -28,7 +28,7 @@ class Undeclared:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with Node(tmp_path_factory.mktemp("parameters") / "node") as started:
+    with Node(tmp_path_factory.mktemp("parameters") / "node", vault_mode=False) as started:
         yield started
 
 

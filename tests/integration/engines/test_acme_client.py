@@ -121,7 +121,7 @@ def test_lego_renews_in_two_regions_before_and_after_a_promotion(names: DnsServe
         return node.accepts("POST", "/v1/pki/roles/probe", {})
 
     renew = ("renew", "--no-random-sleep")
-    with Node(tmp_path / "london") as london, Node(tmp_path / "paris") as paris:
+    with Node(tmp_path / "london", vault_mode=False) as london, Node(tmp_path / "paris", vault_mode=False) as paris:
         london.write("sys/mounts/pki", type="pki")
         london.write("pki/root/generate/internal", common_name="Example Root", key_type="ec", ttl="600h")
         london.ok("POST", "/v1/pki/config/cluster", {"path": f"https://127.0.0.1:{london.port}/v1/pki"})

@@ -60,7 +60,7 @@ def lists(item: Json) -> bool:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with Node(tmp_path_factory.mktemp("forms") / "node") as node:
+    with Node(tmp_path_factory.mktemp("forms") / "node", vault_mode=False) as node:
         catalog = node.read("sys/plugins/catalog")
         for kind, table in (("secret", "mounts"), ("auth", "auth")):
             for name in set(catalog[kind]) - {"token"}:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import hvac
+import pytest
 import requests
 from support.processes.running import eventually
 
@@ -17,9 +18,9 @@ from holdfast.client.local.node import free_ports
 
 
 @contextmanager
-def dev_node(home: Path, *flags: str, **variables: str) -> Iterator[None]:
+def dev_node(home: Path, *flags: str, program: str = "holdfast", **variables: str) -> Iterator[None]:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "HOLDFAST_"))}
-    command = [Path(sys.executable).with_name("holdfast"), "server", *flags]
+    command = [Path(sys.executable).with_name(program), "server", *flags]
     with (home / "output").open("wb") as sink:
         node = subprocess.Popen(command, stdout=sink, stderr=sink, env=environment | variables | {"HOME": str(home)})
     try:
@@ -82,3 +83,21 @@ def test_dev_tls_accepts_only_tls_and_the_other_flags_apply(tmp_path: Path) -> N
         assert requests.get(f"http://127.0.0.1:{port}/v1/sys/health", timeout=60).status_code == 400
     assert not (tmp_path / ".vault-token").exists()
     assert "ready" in (tmp_path / "output").read_text()
+
+
+@pytest.mark.parametrize(
+    ("command", "mode"),
+    [
+        ("holdfast", {"enabled": True, "strict_rules": True}),
+        ("holdfast -dev-vault-mode -dev-strict-rules=false", {"enabled": True}),
+        ("holdfastd -dev-vault-mode=false -dev-strict-rules", {"enabled": False, "strict_rules": True}),
+        ("holdfast-vault", {"enabled": True}),
+    ],
+)
+def test_mode_is_on_unless_a_flag_turns_it_off(tmp_path: Path, command: str, mode: dict[str, bool]) -> None:
+    program, *flags = command.split()
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    with dev_node(
+        tmp_path, *flags, "-dev", "-dev-root-token-id=chosen", f"-dev-listen-address={address}", program=program
+    ):
+        assert first_response(f"http://{address}/v1/sys/config/vault-mode").json()["data"] == mode

@@ -19,9 +19,9 @@ from holdfast.client.local.node import free_ports
 
 class Node:
     """Runs, unsealed, inside `with`. data: a data folder to start on, with `keys.json` beside it; otherwise the node
-    becomes a new cluster."""
+    becomes a new cluster. settings: for node.yaml."""
 
-    def __init__(self, root: Path, data: Path | None = None) -> None:
+    def __init__(self, root: Path, data: Path | None = None, **settings: Any) -> None:
         self.root, self.token = root, ""
         self._cluster = LocalCluster.create(root, 1)
         self._plugins: list[str] = []
@@ -31,7 +31,7 @@ class Node:
         (self._cert_port,) = free_ports(1)  # a port that starts to request certificates drops its connections
         config = yaml.safe_load(node.config_file.read_text())
         config["api"]["certificate_bind"] = f"127.0.0.1:{self._cert_port}"
-        config |= {"max_lease_ttl": "87600h", "data_dir": str(data or node.data_dir)}
+        config |= {"max_lease_ttl": "87600h", "data_dir": str(data or node.data_dir), **settings}
         node.config_file.write_text(yaml.safe_dump(config))
 
     def configure(self, **sections: Any) -> None:

@@ -29,7 +29,7 @@ def check_revoked_prefixes(node: Node, facts: dict[str, Any]) -> None:
 
 def check_settings(node: Node) -> None:
     assert node.read("legacy/db") == {"password": "pw"}
-    assert node.http("GET", "/v1/secret/data//app")[0] in (301, 307), "Vault mode has no effect"
+    assert node.http("GET", "/v1/sys/internal/ui/mounts", headers={})[0] == 200, "Vault mode has no effect"
     for alias, status in (("job-1", 200), ("other", 400)):
         assert node.http("POST", "/v1/auth/token/create/jobs", {"entity_alias": alias})[0] == status
 

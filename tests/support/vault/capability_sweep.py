@@ -138,7 +138,11 @@ def main(options: list[str]) -> None:
     assert [name for _, name in socket.if_nameindex()] == ["lo"], "run this in a new network namespace"
     subprocess.run([require("ip"), "link", "set", "lo", "up"], check=True)
     exhaustive, needs = "exhaustive" in options, Needs()
-    with tempfile.TemporaryDirectory() as folder, Node(Path(folder) / "node") as node, raft_vault() as vault:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        Node(Path(folder) / "node", vault_mode=False) as node,
+        raft_vault() as vault,
+    ):
         node.write("sys/config/vault-mode", enabled=True)
         with contextlib.closing(Api(f"https://127.0.0.1:{node.port}", node.token, Path(node.ca))) as ours:
             _mount_everything(ours, vault)

@@ -31,6 +31,7 @@ from holdfast.proto.errors import Fatal, OutcomeUnknown, ShareRejected, Unavaila
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings
 
 TIMEOUT_S = 2.0
+_MODE_OFF = {"vault_mode": False, "strict_rules": False}
 _UNIX_TIME_S = 1_800_000_000.0
 
 _UNUSED_JOBS = (
@@ -148,7 +149,7 @@ class Cluster:
             data_dir=str(self.folder),
             api=ApiConfig(bind=address, advertise=address, tls=tls),
             cluster=ClusterConfig(bind=address, advertise=address, tls=tls, initial_members=members),
-            **{"seal": SealSettings(seal_on_quorum_loss=False)} | self.settings,
+            **{"seal": SealSettings(seal_on_quorum_loss=False), **_MODE_OFF} | self.settings,
         )
         clock, rng = asyncio.get_running_loop().time, random.Random(self._rng.random())
         runtime = Runtime(clock, lambda: _UNIX_TIME_S + clock() + self.clock_error_s, rng.randbytes, rng)
