@@ -124,10 +124,9 @@ def decode(text: str) -> Share:
     return Share(set_id=body[:SET_ID_BYTES], threshold=threshold, core=core)
 
 
-def find_all(document: bytes) -> list[str]:
+def find_all(document: str) -> list[str]:
     """Return the shares in a command's output or an API response, in any form that `decode` accepts."""
-    text = document.replace(b"\0", b"").decode("ascii", "replace")  # also UTF-16, which PowerShell writes
-    words = _WORD.findall(text.replace("\\/", "/"))  # JSON may escape a slash
+    words = _WORD.findall(document.replace("\\/", "/"))  # JSON may escape a slash
     return [word for word in map(_with_prefix, words) if "." in word]
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.common.text_files import decode_text
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 if TYPE_CHECKING:
@@ -222,11 +223,12 @@ def _read_shares(key_files: Sequence[Path], threshold: int) -> list[str]:
 
     if key_files:
         try:
-            return [share for file in key_files for share in shares.find_all(file.read_bytes())]
+            documents = [decode_text(file.read_bytes(), file, InvalidArgument) for file in key_files]
         except OSError as error:  # without the name, which may be a share that was passed by mistake
             raise InvalidArgument(f"cannot read a file given with -unseal-key-file: {error.strerror}") from None
+        return shares.find_all("\n".join(documents))
     if not sys.stdin.isatty():
-        return shares.find_all(sys.stdin.buffer.read())
+        return shares.find_all(decode_text(sys.stdin.buffer.read(), "standard input", InvalidArgument))
     texts: list[str] = []
     while len(texts) < threshold:  # a mistake does not discard the shares that other people have entered
         text = click.prompt(f"Holdfast key share {len(texts) + 1} of {threshold}", hide_input=True, err=True).strip()

@@ -43,7 +43,7 @@ def is_vault_config(path: Path, text: str) -> bool:
     if path.suffix.lower() == ".hcl":
         return True
     try:
-        parsed = json.loads(text.removeprefix("\ufeff"))
+        parsed = json.loads(text)
     except ValueError, RecursionError:
         is_lenient_json = path.suffix.lower() == ".json" and '"listener"' in text  # Vault allows trailing commas
         return is_lenient_json or (path.suffix not in (".yaml", ".yml") and _HCL_BLOCK.search(text) is not None)

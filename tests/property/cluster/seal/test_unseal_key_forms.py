@@ -22,10 +22,9 @@ DOCUMENTS = [
     vault_api=st.booleans(),
     field=st.sampled_from(["keys", "keys_base64"]),
     document=st.sampled_from(DOCUMENTS),
-    encoding=st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
 )
-def test_every_form_gives_the_same_keys(secrets, vault_api, field, document, encoding) -> None:
+def test_every_form_gives_the_same_keys(secrets, vault_api, field, document) -> None:
     keys = [Share(b"set1", 2, secret + bytes([x])).encode() for x, secret in enumerate(secrets, 1)]
     written = encode_shares(keys, vault_api=vault_api)[field]
-    assert find_all(document(written).encode(encoding)) == keys
+    assert find_all(document(written)) == keys
     assert decode(f"Unseal Key 1: {written[0]}\n").encode() == keys[0]
