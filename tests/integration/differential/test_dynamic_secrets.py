@@ -20,9 +20,15 @@ def use_lease(api: Session, credentials: Result) -> None:
         api.post(f"sys/leases/{operation}", lease_id=credentials["lease_id"], sync=True)
 
 
+def end_withdrawn_lease(api: Session, credentials: Result) -> None:
+    """Renew with PUT, so that the known difference accepts no other renewal, and revoke."""
+    api.request("PUT", "sys/leases/renew", {"lease_id": credentials["lease_id"]})
+    api.post("sys/leases/revoke", lease_id=credentials["lease_id"], sync=True)
+
+
 @pytest.mark.requires("initdb")
 def test_database(servers: Servers) -> None:
-    with postgres() as server, servers.compare("database") as api:
+    with postgres() as server, servers.compare("database", "withdrawn-roles") as api:
         server.sql("CREATE ROLE app LOGIN")
         config = {**server.config, "allowed_roles": "web,app"}
         role = {"db_name": "db", "creation_statements": CREATION.partition(";")[0], "default_ttl": "1h"}
@@ -33,9 +39,10 @@ def test_database(servers: Servers) -> None:
         api.crud("database/roles", role, {"max_ttl": "2h"})
         for name in ("web", "other"):
             api.post(f"database/roles/{name}", **role)
+        use_lease(api, api.get("database/creds/web"))
         issued = api.get("database/creds/web")
         api.post("database/config/db", allowed_roles="app")
-        use_lease(api, issued)
+        end_withdrawn_lease(api, issued)
         api.get("database/creds/absent", error="unknown role")
         api.get("database/creds/other", error="not an allowed role")
         api.configure("database/static-roles/app", **static)
@@ -106,16 +113,17 @@ def test_aws(servers: Servers) -> None:
         {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}
     )
     user = {"credential_type": "iam_user", "policy_document": policy}
-    with moto_server() as server, servers.compare("aws-engine") as api:
+    with moto_server() as server, servers.compare("aws-engine", "withdrawn-roles") as api:
         endpoints = {"iam_endpoint": server.endpoint, "sts_endpoint": server.endpoint, "sts_region": "us-east-1"}
         api.post("sys/mounts/aws", type="aws")
         api.configure("aws/config/root", region="us-east-1", **keys, **endpoints)
         api.configure("aws/config/lease", lease="1h", lease_max="2h")
         api.crud("aws/roles", user, {"user_path": "/a/"})
         api.post("aws/roles/user", **user)
+        use_lease(api, api.get("aws/creds/user"))
         issued = api.get("aws/creds/user")
         api.delete("aws/roles/user")
-        use_lease(api, issued)
+        end_withdrawn_lease(api, issued)
         api.get("aws/creds/absent", error="")
         api.post("aws/roles/assumed", credential_type="assumed_role", role_arns="arn:aws:iam::123456789012:role/r")
         api.post("aws/sts/assumed")

@@ -24,7 +24,7 @@ UNUSED_URL = "https://127.0.0.1:1"
 def test_pki(servers: Servers) -> None:
     csr, (certificate, key) = request("b.example.test"), authority("Other")
     ec = {"extra_params": {"key_type": "ec"}}  # RSA keys are slow to generate
-    with servers.compare("hvac-pki") as api, hvac_calls(api, secrets_engines.Pki) as call:
+    with servers.compare("hvac-pki", "omitted-parameters") as api, hvac_calls(api, secrets_engines.Pki) as call:
         api.post("sys/mounts/pki", type="pki")
         issuer = call("generate_root", "internal", "Root", **ec)["data.issuer_id"]
         call("set_crl_configuration")

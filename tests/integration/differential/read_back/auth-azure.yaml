@@ -1,4 +1,5 @@
 mount: auth/azure
+known: [omitted-parameters]
 objects:
   config:
     base: {tenant_id: tenant, resource: $URL}

@@ -1,4 +1,5 @@
 mount: auth/jwt
+known: [omitted-parameters]
 objects:
   config:
     base: {oidc_discovery_url: $URL}

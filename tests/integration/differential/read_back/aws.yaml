@@ -1,4 +1,5 @@
 mount: aws
+known: [omitted-parameters]
 objects:
   config/lease:
     base: {lease: 3h, lease_max: 90m}

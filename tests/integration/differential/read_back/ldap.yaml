@@ -1,4 +1,5 @@
 mount: ldap
+known: [omitted-parameters]
 objects:
   config:
     base: {binddn: cn=admin, bindpass: secret}

@@ -1,4 +1,5 @@
 mount: pki
+known: [omitted-parameters]
 setup:
   root/generate/internal: {common_name: Root, key_type: ec, issuer_name: sample, key_name: sample}
   roles/other: {key_type: ec}
