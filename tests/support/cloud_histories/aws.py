@@ -100,9 +100,15 @@ class AwsEngineHistory(_AwsHistory):
         role = {name: value for name, value in options.items() if self.chance(0.4)}
         policies = self.random.sample(_POLICIES, self.random.randint(1, 3))
         assert await self.write("roles/iam_user", credential_type="iam_user", policy_arns=policies, **role)
+        self._has_role = True
 
     async def _delete_role(self) -> None:
         await self.delete("roles/iam_user")
+        self._has_role = False
+
+    async def renew_lease(self) -> None:
+        if self._has_role:  # only Vault renews the lease of a deleted role
+            await super().renew_lease()
 
     async def _create_user(self) -> None:
         if self.chance(0.05):
