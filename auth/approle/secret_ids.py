@@ -161,7 +161,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         cidrs=ctx.data["cidr_list"],
         token_cidrs=ctx.data["token_bound_cidrs"],
         vault_hmac=hashed.vault_hmac(role, secret),
-        creators=await creators_of(ctx.caller, view),
+        creators=creators_of(ctx.caller),
     )
     await store(view, role, digest, record)
     warnings: tuple[str, ...] = ()

@@ -266,7 +266,7 @@ class MountsEngine:
             raise AlreadyExists("another mount has this accessor")
         if mount.records(ctx.scope) in table.dropping:  # garbage collection would delete the imported data
             raise FailedPrecondition("the mount was disabled during this import: import into a new cluster")
-        await self._check_lockout(view, mount)
+        self._check_lockout(mount)
         record = await _encode_table(ctx.scope, view, {**others.mounts, path: mount})
         check_table_size(record, "the mount table", "disable unused mounts in Vault")
         view.put(MOUNTS_NAME, record)

@@ -114,7 +114,7 @@ async def create_token(
     ctx = await with_token_tuning(ctx, tree.view(ctx.scope.shared()))
     rules = rules or (VaultGrantRules if ctx.vault_mode else GrantRules)
     grant = rules(ctx, parent.entry, role).derive(orphan=orphan)
-    entry = _entry(ctx, parent, role, grant, await creators_of(ctx.caller, view))
+    entry = _entry(ctx, parent, role, grant, creators_of(ctx.caller))
     ancestors = await store.load_ancestors(view, entry)
     if len(ancestors) >= store.DEPTH_MAX:
         raise FailedPrecondition(

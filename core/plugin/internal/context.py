@@ -114,7 +114,7 @@ class StorageView(Protocol):
     def listings(self, *, checked: bool) -> AbstractContextManager[None]:
         """Set whether `list`, `is_full` and `probe` become preconditions within a `with` block.
 
-        They do by default in a request that writes, and not in a periodic task. Below feature level 3 they never do.
+        They do by default in a request that writes, and not in a periodic task.
         Turn the check off for a scan that only looks for work, such as expired records. The block must not contain
         the `yield` of a generator.
         """

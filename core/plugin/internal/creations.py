@@ -8,7 +8,6 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin.internal.context import Caller, StorageView
-from holdfast.storage.feature_level import FeatureLevel
 
 Creators = tuple[str, ...] | msgspec.UnsetType
 """The IDs of the entities from whose tokens an object descends, the nearest last. Unset if that is unknown."""
@@ -48,10 +47,8 @@ class Creations:
     revoke: Callable[[StorageView, Creation], Awaitable[None]]
 
 
-async def creators_of(caller: Caller, view: StorageView) -> Creators:
+def creators_of(caller: Caller) -> Creators:
     """Return the creators to store with an object that a caller creates."""
-    if await view.feature_level() < FeatureLevel.V0_9:
-        return msgspec.UNSET
     token = caller.token
     inherited = () if token is None else token.creators or ()
     if caller.entity_id:
