@@ -367,7 +367,7 @@ def _config_response(config: Config) -> dict[str, Any]:
 
 
 async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:
-    directory = await directory_from_request(ctx, view, None if before is None else before.directory)
+    directory = directory_from_request(ctx, None if before is None else before.directory)
     config = await _SETTINGS.find(view)
     current = config or before
     params = (TokenParams() if current is None else current.params).changed(ctx.data)

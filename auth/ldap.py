@@ -371,9 +371,9 @@ def _config_response(config: Config) -> dict[str, Any]:
     return data | config.params.to_response()
 
 
-async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+async def _config_from_request(ctx: HandlerContext, _view: StorageView, before: Config | None) -> Config:
     adds_server = before is not None and ctx.data["rotation_url"] not in (None, "", before.rotation_url)
-    directory = await directory_from_request(ctx, view, before.directory if before else None, adds_server=adds_server)
+    directory = directory_from_request(ctx, before.directory if before else None, adds_server=adds_server)
     params = (TokenParams() if before is None else before.params).changed(ctx.data)
     config = updated(before or Config, ctx.data, directory=directory, params=params)
     config.rotation_directory.check()

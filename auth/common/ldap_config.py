@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from holdfast.auth.common.ldap_search import Directory
-from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings
 from holdfast.core.plugin.helpers.ldap import updated_endpoint
@@ -22,14 +22,12 @@ def directory_response(directory: Directory) -> dict[str, Any]:
     return data | {name: data[name].lower() for name in ("url", "userattr")}
 
 
-async def directory_from_request(
-    ctx: HandlerContext, view: StorageView, existing: Directory | None, *, adds_server: bool = False
-) -> Directory:
-    """Apply a request to the stored configuration, if any. Raises InvalidArgument or FailedPrecondition.
+def directory_from_request(ctx: HandlerContext, existing: Directory | None, *, adds_server: bool = False) -> Directory:
+    """Apply a request to the stored configuration, if any. Raises InvalidArgument.
 
     adds_server: the request names a further server that would be sent the stored password.
     """
-    directory = await updated_endpoint(ctx, view, existing or Directory, ())
+    directory = updated_endpoint(ctx, existing or Directory)
     if existing is None:
         return directory
     is_moved = adds_server or existing.url.lower() != directory.url.lower()

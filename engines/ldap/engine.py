@@ -214,7 +214,7 @@ class LdapEngine:
         password is never sent to another server.
         """
         before = await find(view, f"{CONFIG}/{ROOT}", Config)
-        config = await updated_endpoint(ctx, view, before or Config, ("ttl", "max_ttl", "credential_type"))
+        config = updated_endpoint(ctx, before or Config)
         same_login = before is not None and (before.url, before.binddn) == (config.url, config.binddn)
         password = ctx.data["bindpass"] or (before.password if before is not None and same_login else "")
         if not password:

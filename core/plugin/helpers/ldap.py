@@ -6,7 +6,7 @@ Connections use ldap3, from the `ldap` extra, which is imported on first use.
 import re
 import socket
 import ssl
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Annotated, Any
 
@@ -25,11 +25,9 @@ from holdfast.core.plugin.declared import Written, no_effect, updated
 from holdfast.core.plugin.fields import Boolean, Duration, Text
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.http_json import split, trust_of
-from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
+from holdfast.core.plugin.internal.contract import HandlerContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Rejected, Unavailable, Unreachable
-from holdfast.storage import compatibility
-from holdfast.storage.feature_level import FeatureLevel
 
 _TLS_VERSIONS = ("tls10", "tls11", "tls12", "tls13")
 
@@ -51,14 +49,6 @@ VAULT_DEFAULTS: Mapping[str, Any] = {
 }
 """The defaults of a new configuration that differ on Vault's API."""
 
-_SINCE_0_3 = (
-    "tls_min_version",
-    "tls_max_version",
-    "client_tls_cert",
-    "client_tls_key",
-    "insecure_tls",
-    "dereference_aliases",
-)
 
 _OUTAGE_RESULTS = (51, 52, 80)
 """The result codes busy, unavailable and other, which is an internal error (RFC 4511)."""
@@ -193,30 +183,21 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         return attempts.prefer_working(self.urls(), url_address)
 
 
-async def updated_endpoint[E: "LdapEndpoint"](
-    ctx: HandlerContext, view: StorageView, before: E | type[E], gated: Iterable[str]
-) -> E:
-    """Return a configuration with a request's parameters applied. Raises InvalidArgument or FailedPrecondition.
+def updated_endpoint[E: "LdapEndpoint"](ctx: HandlerContext, before: E | type[E]) -> E:
+    """Return a configuration with a request's parameters applied. Raises InvalidArgument.
 
-    before: the stored configuration, or its class. gated: the subclass's settings that releases before 0.3.0 ignore.
+    before: the stored configuration, or its class.
     The stored client key is retained as long as there is a client certificate.
     """
-    sent, level = {name: value for name, value in ctx.data.items() if value is not None}, await view.feature_level()
+    sent = {name: value for name, value in ctx.data.items() if value is not None}
     if isinstance(before, type):
-        sent = {**(VAULT_DEFAULTS if ctx.vault_api else {}), **sent}
-        sent.setdefault("dereference_aliases", "never" if compatibility.applies_ldap_alias_setting(level) else None)
-    if not sent.get("dereference_aliases") and not compatibility.applies_ldap_alias_setting(level):
-        sent["dereference_aliases"] = None
+        sent = {"dereference_aliases": "never", **(VAULT_DEFAULTS if ctx.vault_api else {}), **sent}
     key = sent.pop("client_tls_key", "")
     after = updated(before, sent)
     key = key or (after.client_tls_key if after.client_tls_cert else "")
     after = msgspec.structs.replace(after, client_tls_key=key)
     after.check()
     trust_of(after.certificate, "certificate")
-    defaults = {field.name: field.default for field in msgspec.structs.fields(after)}
-    for name in (*_SINCE_0_3, *gated):
-        if getattr(after, name) != defaults[name]:
-            level.require(FeatureLevel.V0_3, name)
     return after
 
 
