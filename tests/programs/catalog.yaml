@@ -19,8 +19,7 @@ Tools and frameworks:
   - name: Quarkus Vault extension
     covers: >-
       its client, outside a Quarkus application: a userpass login, and the read methods that take at most a name.
-      **Reading a mount, an auth method, their tuning or an issuer's delta CRL needs Vault mode.** `listDatabase` gets 404 unless a binary
-      database plugin is registered
+      `listDatabase` gets 404 unless a binary database plugin is registered
     tests: [programs/test_quarkus.py]
     version: ls $VENV/programs/quarkus | grep ^quarkus-vault-client-
   - name: SOPS

@@ -9,7 +9,6 @@ from support.servers.postgres import CREATION, Postgres, postgres
 from support.servers.vault_server import vault_server
 
 UNSUPPORTED = {"plugins.listDatabase/0"}
-NEED_VAULT_MODE = {"auth.read/1", "auth.readTune/1", "mounts.read/1", "mounts.readTune/1", "pki.readIssuerDeltaCrl/1"}
 
 
 def populate(write: Callable[..., Any], database: Postgres, static_user: str) -> None:
@@ -42,7 +41,7 @@ def populate(write: Callable[..., Any], database: Postgres, static_user: str) ->
 
 
 @pytest.mark.both_modes
-def test_read_methods_succeed_as_with_vault(workstation: Workstation, vault_mode: bool) -> None:
+def test_read_methods_succeed_as_with_vault(workstation: Workstation) -> None:
     with postgres() as database, vault_server() as vault:
         populate(workstation.api.write, database, "ours")
         populate(lambda path, **data: vault.client.write_data(path, data=data), database, "theirs")
@@ -56,5 +55,4 @@ def test_read_methods_succeed_as_with_vault(workstation: Workstation, vault_mode
     expected = [call for call, outcome in outcomes[vault.address].items() if outcome == "ok"]
     assert len(expected) >= 60
     failures = {call: ours[call] for call in expected if ours[call] != "ok"}
-    documented = UNSUPPORTED if vault_mode else UNSUPPORTED | NEED_VAULT_MODE
-    assert failures.keys() == documented, "\n".join(map(str, failures.items()))
+    assert failures.keys() == UNSUPPORTED, "\n".join(map(str, failures.items()))

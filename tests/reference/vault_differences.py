@@ -46,6 +46,7 @@ ACTIONS = {
         "sys/rotate/config": "configure data key rotation",
         "sys/storage/raft/snapshot": "inspect a snapshot",
         "sys/plugins/catalog": "list plugins",
+        "sys/quotas/": "change a quota",
         "sys/loggers": "monitor a node",
         "sys/monitor": "stream the log",
         "sys/config/ui/": "customize the web UI",
@@ -91,10 +92,12 @@ the login. | Compatibility: the ID token alone is accepted. |
 | Security: no secret becomes readable. |
 | [Paths](vault-api.md) | A change whose path has an empty segment is rejected instead of redirected, and tuning needs \
 the mount's own path. | Security: an unset variable would select another object. |
-| [Quotas](../concepts/quotas.md) | A write keeps a quota's omitted `path`, and the omitted settings of \
-`sys/quotas/config`. | Security: changing one value must not make a quota global, or stop its audit entries. |
+| [Quotas](../concepts/quotas.md) | A write to `sys/quotas/config` keeps the settings that it omits. \
+| Security: changing one of them must not stop the audit entries. |
 | [Tokens](../concepts/tokens.md) | A write to `auth/token/lookup` needs `token`. Vault looks up the caller \
 without it. | Security: a service that validates its callers' tokens would accept a missing one. |
+| [Parameters](vault-api.md#parameters-and-errors) | `null` clears only a list that grants, a description or metadata. \
+| Security: Vault also removes a role's networks and limits. |
 | [Parameters](vault-api.md#parameters-and-errors) | `sign-verbatim` with `key_usage` set to `null` keeps the default \
 usages. | Security: Vault's certificate then allows every usage. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \

@@ -1,6 +1,5 @@
 """Enabling and tuning mounts, and the forms that are generated from the OpenAPI document."""
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -259,17 +258,9 @@ def test_user_is_editable_without_list_capability(ui: Ui, api: Api) -> None:
     assert login["auth"]["policies"] == ["b", "default"]
 
 
-@pytest.fixture
-def vault_mode(api: Api) -> Iterator[None]:
-    api.write("sys/config/vault-mode", {"enabled": True})
-    yield
-    api.write("sys/config/vault-mode", {"enabled": False})
-
-
 @pytest.mark.exhaustive
-@pytest.mark.usefixtures("vault_mode")
-def test_github_team_mapping_can_be_created_in_vault_mode(ui: Ui, api: Api) -> None:
-    """Reading a missing mapping succeeds there."""
+def test_github_team_mapping_can_be_created(ui: Ui, api: Api) -> None:
+    """Reading a missing mapping succeeds."""
     api.write("sys/auth/mapped", {"type": "github"})
     ui.open("/auth-methods/mapped?view=map/teams&action=create")
     ui.fill("Name", "web")
@@ -279,8 +270,7 @@ def test_github_team_mapping_can_be_created_in_vault_mode(ui: Ui, api: Api) -> N
 
 
 @pytest.mark.exhaustive
-@pytest.mark.usefixtures("vault_mode")
-def test_issuer_edit_keeps_other_settings_in_vault_mode(ui: Ui, api: Api) -> None:
+def test_issuer_edit_keeps_other_settings(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/retired", {"type": "pki"})
     api.write("retired/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
     before = api.write("retired/issuer/default", {"usage": "crl-signing", "ocsp_servers": "http://ocsp.test"})
@@ -292,8 +282,7 @@ def test_issuer_edit_keeps_other_settings_in_vault_mode(ui: Ui, api: Api) -> Non
 
 
 @pytest.mark.exhaustive
-@pytest.mark.usefixtures("vault_mode")
-def test_quota_configuration_edit_keeps_exempt_paths_in_vault_mode(ui: Ui, api: Api) -> None:
+def test_quota_configuration_edit_keeps_exempt_paths(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/exempting")
     api.write("sys/quotas/config", {"rate_limit_exempt_paths": ["a"]}, namespace="exempting")
     page = ui.open("/quotas?view=config&namespace=exempting")

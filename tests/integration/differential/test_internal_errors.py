@@ -49,9 +49,6 @@ def test_internal_errors(servers: Servers) -> None:
         api.reject("auth/userpass/login/ada")
         api.reject("sys/decode-token", encoded_token="YQ")
         api.reject("sys/decode-token", encoded_token="YQ", otp="ab")
-        api.post("sys/policies/acl/lookup", policy='path "auth/token/lookup" { capabilities = ["update"] }')
-        token = api.post("auth/token/create", policies=["lookup"], ttl="1h")["auth.client_token"]
-        api.request("POST", "auth/token/lookup", {}, token=token)
         api.post("identity/oidc/introspect")
         api.reject("pki/config/acme", enabled=True)
         api.reject("ldap/config", bindpass="a")

@@ -56,8 +56,8 @@ _ACTIONS = (
 _CREDENTIAL = re.compile(
     r"(.*_)?(password|password_hash|bindpass|secret|secret_key|private_key|credentials|jwt|keytab)"
 )
-_PANICS_ON_NULL = f"auth/approle/role/{NAME}", "token_type"
-"""The path and parameter at which Vault panics instead of responding."""
+_CLEARED_BY_NULL = ("custom_metadata", "description", "metadata", "policies", "token_policies")
+"""The parameters for which null is compared. Unlike in Vault, it does not clear one that may be a restriction."""
 _EMPTY: Mapping[str, Any] = {"string": "", "integer": 0, "boolean": False, "array": [], "object": {}}
 _SAMPLES: Mapping[str, Any] = {
     "*policies": ["Deploy", "audit"],
@@ -239,7 +239,7 @@ def _compare_parameter(api: Session, path: str, read: str, own: ObjectCases, nam
         _read(api, read, f"after omitting {name}")
     if _write(api, path, clearing, name, optional=True):
         _read(api, read, f"after clearing {name}")
-        if (path, name) != _PANICS_ON_NULL and _write(api, path, setting, name, optional=True):
+        if name in _CLEARED_BY_NULL and _write(api, path, setting, name, optional=True):
             if _write(api, path, clearing | {name: None}, name, optional=True):
                 _read(api, read, f"after writing null to {name}")
             _write(api, path, clearing, name, optional=True)

@@ -188,7 +188,7 @@ class _Trial:
         if self._scenario.in_vault and case.is_collection and case.value in EMPTY:
             yield from (self._play_on_vault(replace(case, value=value)) for value in EMPTY)
         omitted = replace(case, value=OMITTED)
-        if case.value is None and (api.is_grpc or not api.node.vault_mode):
+        if case.value is None:
             yield self._players[api.node].play(omitted, api.send).effects
         if not self._scenario.in_vault and not (case.is_blank and case.step in self._scenario.writes):
             yield self._players[api.node].play(replace(omitted, phase=Phase.CREATION), api.send).effects

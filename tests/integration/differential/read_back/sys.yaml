@@ -1,4 +1,5 @@
 mount: sys
+known: [system]
 paths: [auth/*, mounts/*, config/*, quotas/*, rotate/config, policy/*, policies/*, loggers*, internal/counters/config]
 setup:
   mounts/tuned: {type: transit}

@@ -113,7 +113,7 @@ def test_kv_v2_versions(clients) -> None:
         two.list_secrets("")
 
 
-def test_engines_are_enabled_by_vault_type_names(clients, vault_mode: bool) -> None:
+def test_engines_are_enabled_by_vault_type_names(clients) -> None:
     client = clients[1]
     client.sys.enable_secrets_engine("kv", path="plain")
     client.secrets.kv.v1.create_or_update_secret("x", {"a": "1", "nothing": None}, mount_point="plain")
@@ -124,7 +124,7 @@ def test_engines_are_enabled_by_vault_type_names(clients, vault_mode: bool) -> N
     client.sys.tune_mount_configuration("versions", default_lease_ttl="10m")
     assert client.sys.read_mount_configuration("versions")["data"]["default_lease_ttl"] == 600
     mounts = client.sys.list_mounted_secrets_engines()["data"]
-    assert mounts["plain/"]["options"] == (None if vault_mode else {"version": "1"})
+    assert mounts["plain/"]["options"] is None
     assert mounts["versions/"]["description"] == "team's"
     client.sys.disable_secrets_engine("versions")
     assert "versions/" not in client.sys.list_mounted_secrets_engines()["data"]

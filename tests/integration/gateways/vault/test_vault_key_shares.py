@@ -24,7 +24,7 @@ def rekey(api: Api, shares: list[str]) -> dict[str, Any]:
 
 
 @pytest.mark.slow
-def test_key_shares_are_hexadecimal_and_base64_only_in_vault_mode() -> None:
+def test_key_shares_are_hexadecimal_and_base64_in_both_modes() -> None:
     with (
         started_cluster(1, prepare_cluster) as cluster,
         contextlib.closing(Api(f"https://{cluster.nodes[0].api_address}", "", cluster.ca_file)) as api,
@@ -37,6 +37,4 @@ def test_key_shares_are_hexadecimal_and_base64_only_in_vault_mode() -> None:
         shares = in_both_encodings(rekey(api, shares))
 
         api.write("sys/config/vault-mode", enabled=False)
-        rekeyed = rekey(api, shares)
-        assert rekeyed["keys"] == rekeyed["keys_base64"]
-        assert all(share.startswith("hfs1.") for share in rekeyed["keys"])
+        in_both_encodings(rekey(api, shares))

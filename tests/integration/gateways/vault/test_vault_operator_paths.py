@@ -38,13 +38,8 @@ def test_generate_root_token_needs_a_token_and_key_shares(running: Running) -> N
     assert status["encoded_token"]
 
 
-def test_metrics_have_intervals_only_in_vault_mode(running: Running) -> None:
+def test_metrics_have_intervals(running: Running) -> None:
     def has_rates() -> bool:
         return any("Rate" in entry for entry in call(running, "GET", "sys/metrics", running.token).json()["Counters"])
 
-    assert not has_rates()
-    assert call(running, "POST", "sys/config/vault-mode", running.token, json={"enabled": True}).ok
-    try:
-        eventually(has_rates, "an interval has counts")
-    finally:
-        assert call(running, "POST", "sys/config/vault-mode", running.token, json={"enabled": False}).ok
+    eventually(has_rates, "an interval has counts")
