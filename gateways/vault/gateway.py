@@ -75,7 +75,10 @@ _REDIRECTED_WRITES = Routes(
     "sys: revoke-prefix/{prefix...} revoke-force/{prefix...}",
     "auth/token: revoke revoke-self revoke-accessor revoke-orphan",
     "auth/approle: login role/{name}/secret-id/destroy role/{name}/secret-id-accessor/destroy",
-    "auth/*: login login/{name}",
+    "auth/*: login",
+    "auth/ldap: login/{name}",
+    "auth/radius: login login/{name}",
+    "auth/userpass: login/{name}",
     "pki: revoke revoke-with-key",
 )
 """A revocation, a seal or a login must not fail because its path has an empty segment."""

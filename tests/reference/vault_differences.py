@@ -38,6 +38,7 @@ ACTIONS = {
         "database/": "use the database engine",
         "aws/": "use the AWS engine",
         "gcp/": "use the GCP engine",
+        "pki/": "use the PKI engine",
     },
     "Operations": {
         "sys/*": "check the version",

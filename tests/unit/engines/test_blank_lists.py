@@ -88,11 +88,12 @@ async def test_empty_safety_buffer_is_not_zero(path: str, parameter: str) -> Non
 
 
 @pytest.mark.parametrize("operation", ["update", "patch"])
-async def test_null_cas_overwrites_nothing_in_vault_mode(operation: str, vault_mode: bool) -> None:
+@pytest.mark.each_api
+async def test_null_cas_overwrites_nothing_on_vaults_api(operation: str, vault_api: bool) -> None:
     node = await CoreNode().bootstrap()
     write = {"data": {"a": "second"}, "options": {"cas": None}}
     await node.ask("update", "secret/data/db", write | {"data": {"a": "first"}})
-    if vault_mode:
+    if vault_api:
         with pytest.raises(Conflict):
             await node.ask(operation, "secret/data/db", write)
     else:

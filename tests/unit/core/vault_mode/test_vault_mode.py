@@ -10,20 +10,19 @@ PATH = "sys/config/vault-mode"
 
 async def test_preview_changes_nothing_and_setting_takes_effect() -> None:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/mounts/kv", {"type": "kv"}, vault_api=True)
 
-    async def options(**more: bool) -> dict[str, str]:
-        return (await node.ask("read", "sys/mounts/kv", **more))["options"]
+    async def display_name() -> str:
+        token = await node.token_by("auth/token/create", {"display_name": "a_b"})
+        return (await node.ask("read", "auth/token/lookup-self", token=token))["display_name"]
 
     preview = await node.ask("update", PATH, {"enabled": True, "dry_run": True})
-    assert "KV settings" in [change["subject"] for change in preview["changes"]]
-    assert (await node.ask("read", PATH), await options(vault_api=True)) == ({"enabled": False}, {"version": "1"})
+    assert "created tokens" in [change["subject"] for change in preview["changes"]]
+    assert (await node.ask("read", PATH), await display_name()) == ({"enabled": False}, "token-a_b")
     assert await node.ask("update", PATH, {"enabled": True}) == {"enabled": True, "changes": preview["changes"]}
-    assert (await node.ask("read", PATH), await options(vault_api=True)) == ({"enabled": True}, {})
-    assert await options() == {"version": "1"}, "gRPC does not change"
+    assert (await node.ask("read", PATH), await display_name()) == ({"enabled": True}, "token-a-b")
     assert (await node.ask("update", PATH, {"enabled": True}))["changes"] == []
     await node.ask("update", PATH, {"enabled": False})
-    assert await options(vault_api=True) == {"version": "1"}
+    assert await display_name() == "token-a_b"
 
 
 async def test_change_needs_a_root_token() -> None:

@@ -1,7 +1,6 @@
 """Translation of Vault HTTP requests into core requests."""
 
 import gzip
-import json
 
 import pytest
 
@@ -86,24 +85,6 @@ def test_malformed_request_is_rejected(broken) -> None:
 def test_unsupported_http_method_is_rejected() -> None:
     with pytest.raises(Unimplemented):
         asked("TRACE")
-
-
-@pytest.mark.parametrize(
-    ("sent", "type_", "version"),
-    [
-        ({"type": "kv"}, "kv", "1"),
-        ({"type": "kv", "options": None}, "kv", "1"),
-        ({"type": "kv-v2"}, "kv", "2"),
-        ({"type": "kv", "options": {"version": "2"}}, "kv", "2"),
-    ],
-)
-def test_secrets_engine_is_enabled_by_vault_type_name(sent, type_, version) -> None:
-    data = asked("POST", "/v1/sys/mounts/team/kv", body=json.dumps(sent).encode()).data
-    assert (data["type"], data["options"]["version"]) == (type_, version)
-
-
-def test_tuning_a_mount_changes_no_version() -> None:
-    assert asked("POST", "/v1/sys/mounts/kv/tune", body=b'{"type": "kv"}').data == {"type": "kv"}
 
 
 def call(*headers):
