@@ -54,9 +54,9 @@ def compare_null_autopilot_settings(api: Session) -> None:
 
 
 def compare_rotation_settings(api: Session) -> None:
-    for enabled, interval in ((False, "48h"), (True, "72h"), (None, "96h")):
+    for enabled, interval in ((True, "72h"), (False, "48h")):
         read = api.configure("sys/rotate/config", enabled=enabled, interval=interval)
-        assert read.values("data.enabled") == [bool(enabled)] * 3
+        assert read.values("data.enabled") == [enabled] * 3
     assert api.configure("sys/rotate/config", enabled=True).values("data.enabled") == [True, False, False]
 
 

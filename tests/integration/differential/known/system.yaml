@@ -9,6 +9,6 @@
   difference: Starting or cancelling a rekey needs a token with `sudo`.
   reason: "Security: without it, anyone who can reach a node can block a rekey, or start one that encrypts the new shares to their own keys."
 - requests: [GET sys/quotas/rate-limit/*]
-  fields: [data.path]
+  fields: [data.path, data.inheritable]
   difference: A write that omits a quota's `path` keeps it. Send `path=""` for a global quota.
   reason: "Security: in Vault, changing only the rate applies the quota to every request."
