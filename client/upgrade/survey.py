@@ -1,6 +1,6 @@
 """Read-only access to a running cluster in all its namespaces, and to a node's configuration."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -44,8 +44,8 @@ class Survey:
         self.gaps.clear()
         self._scanned = 0
 
-    def scan(self, path: str) -> Iterator[tuple[str, dict[str, Any]]]:
-        """Yield the keys of a long list with their `key_info`, uncached. What exceeds SCANNED_MAX is a gap."""
+    def scan(self, path: str) -> Iterator[str]:
+        """Yield the keys of a long list, uncached. What exceeds SCANNED_MAX is a gap."""
         parameters: dict[str, Any] = {"limit": _PAGE}
         while True:
             try:
@@ -62,8 +62,19 @@ class Survey:
                     self.gaps.append(f"{path}/: the check stopped after {SCANNED_MAX:,} entries")
                     return
                 self._scanned += 1
-                yield key, page.get("key_info", {}).get(key, {})
+                yield key
             parameters["after"] = page["keys"][-1]
+
+    def look_up(self, path: str, parameter: str, values: Iterable[str]) -> Iterator[dict[str, Any]]:
+        """Yield the result of a lookup for each token accessor or lease ID, up to the first that fails."""
+        for value in values:
+            try:
+                yield self.client.logical.write(path, {parameter: value}).data or {}
+            except NotFound:  # it has expired
+                continue
+            except HoldfastError as error:
+                self.gaps.append(f"{path}: {error.message}")
+                return
 
     def read(self, path: str) -> dict[str, Any]:
         """Return a path's data, or nothing if it is missing or unreadable. A path that ends in "/" is listed."""

@@ -6,11 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.checkout import ROOT
 from support.processes.command import Holdfast
 from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import LAST_RELEASE, install
+from support.servers.moto_server import moto_server
 
 from holdfast.client.local import LocalCluster
+from holdfast.client.upgrade import survey
 from holdfast.client.upgrade.changes import CHANGES
 from holdfast.client.upgrade.preconditions import PRECONDITIONS
 
@@ -23,21 +26,49 @@ DATABASE = {
     "password": "b",
     "verify_connection": False,
 }
+SYSTEM_TTL_S = 1000 * 3600
+LONG_TTL = {"max_lease_ttl": "2000h"}
 OBJECTS: dict[str, dict[str, Any]] = {
     "sys/namespaces/team": {},
+    "team/sys/mounts/sql": {"type": "database", "config": LONG_TTL},
+    "team/sys/mounts/tuned": {"type": "ssh", "config": LONG_TTL | {"default_lease_ttl": "1h"}},
+    "team/sys/auth/approle": {"type": "approle", "config": LONG_TTL},
+    "team/sql/config/db": DATABASE | {"allowed_roles": "app-*"},
+    "team/sql/roles/app-1": {"db_name": "db", "creation_statements": "SELECT 1"},
+    "team/sql/roles/withdrawn": {"db_name": "db", "creation_statements": "SELECT 1"},
+    "team/auth/token/roles/daily": {"token_period": "24h"},
+    "team/auth/token/roles/yearly": {"token_period": "9000h"},
+    "team/sys/mounts/pki": {"type": "pki", "config": LONG_TTL},
+    "team/pki/roles/ignored": {"ext_key_usage": "code_signing,OCSPSigning"},
+    "team/pki/roles/only": {"ext_key_usage": "code_signing", "server_flag": False, "client_flag": False},
+    "team/pki/roles/exact": {"not_before_duration": 0},
+    "team/sys/mounts/v1": {"type": "kv", "options": {"version": "1"}},
+    "team/sys/mounts/polled": {"type": "kv", "options": {"version": "1"}, "config": {"default_lease_ttl": "1m"}},
 }
 """Written in order. For each change, there is an affected object and a similar one that is not."""
 
-AFFECTED: dict[str, list[str]] = {}
 AFFECTED_WITHOUT_VAULT_MODE = {
     "Vault's API": ["sys/config/vault-mode: off"],
     "audit format": ["sys/audit/log/"],
+    "default TTL": [f"team/sql/: {2000 * 3600} s becomes {SYSTEM_TTL_S} s"],
+    "token periods": [f"team/auth/token/roles/yearly: token_period exceeds {SYSTEM_TTL_S} s"],
+    "PKI key usages": ["team/pki/roles/ignored: code_signing"],
+    "PKI backdating": ["team/pki/roles/exact"],
+    "KV version 1": ["team/v1/"],
+}
+AFFECTED_IN_VAULT_MODE = {
+    "token TTL": [f"max_lease_ttl in node.yaml: {SYSTEM_TTL_S} s"],
+    "lease renewal": ["team/sql/roles/withdrawn: not in the allowed_roles of db"],
 }
 
 
 @pytest.fixture
 def previous() -> Iterator[Running]:
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], LAST_RELEASE)) as running:
+    def prepare(cluster: LocalCluster) -> None:
+        install(cluster.nodes[0], LAST_RELEASE)
+        configure(cluster.nodes[0], max_lease_ttl=SYSTEM_TTL_S)
+
+    with running_cluster(1, prepare) as running:
         yield running
 
 
@@ -57,8 +88,10 @@ def token_with(running: Running, policy: str) -> str:
         return client.logical.write("auth/token/create", {"policies": ["checker"]}).auth["client_token"]
 
 
-def test_every_change_has_an_example() -> None:
-    assert {change.area for change in CHANGES} == {*AFFECTED, *AFFECTED_WITHOUT_VAULT_MODE}
+def test_every_change_has_an_example_and_a_row_in_the_manual() -> None:
+    page = (ROOT / "docs/operations/upgrade-check.md").read_text()
+    assert [change.area for change in CHANGES if f"| {change.area} |" not in page] == []
+    assert {change.area for change in CHANGES} == {*AFFECTED_IN_VAULT_MODE, *AFFECTED_WITHOUT_VAULT_MODE}
 
 
 def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None:
@@ -74,7 +107,7 @@ def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None
         # The check covers all namespaces, whichever is selected, and changes nothing.
         start = log.stat().st_size
         results = check(previous, config, HOLDFAST_NAMESPACE="team")
-        assert affected_by_changes(results) == AFFECTED | AFFECTED_WITHOUT_VAULT_MODE
+        assert affected_by_changes(results) == AFFECTED_WITHOUT_VAULT_MODE
         entries = [json.loads(line) for line in log.read_bytes()[start:].splitlines()]
         writes = {
             entry["request"]["path"] for entry in entries if entry["request"]["operation"] not in ("read", "list")
@@ -82,9 +115,9 @@ def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None
         assert entries
         assert writes <= {"auth/token/lookup-accessor"}
 
-        # In Vault mode, fewer changes apply.
+        # In Vault mode, other changes apply.
         previous.set_vault_mode(enabled=True)
-        assert affected_by_changes(check(previous, config)) == AFFECTED
+        assert affected_by_changes(check(previous, config)) == AFFECTED_IN_VAULT_MODE
 
         # After the upgrade, only the preconditions remain.
         node.kill()
@@ -92,6 +125,57 @@ def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None
         previous.restart([node])
         eventually(lambda: client.kv.put("upgraded", {"a": "b"}), "the upgraded node serves")
         assert set(check(previous)) == {precondition.area for precondition in PRECONDITIONS}
+
+
+def run_change(running: Running, area: str, **options: Any) -> tuple[list[str], set[str]]:
+    """Run one check in this process. Return what it names, and the paths that it could not read."""
+    (change,) = (change for change in CHANGES if change.area == area)
+    with running.client(**options) as client:
+        reader = survey.Survey(client, lambda *_: {}, None)
+        return sorted(change.find(reader)), {gap.partition(":")[0] for gap in reader.gaps}
+
+
+@pytest.mark.exhaustive
+def test_periodic_tokens_are_named_and_unread_ones_are_reported(
+    previous: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(survey, "_PAGE", 2)
+    previous.set_vault_mode(enabled=False)
+    with previous.client() as client:
+        client.logical.write("sys/auth/token/tune", {"max_lease_ttl": "24h"})
+        periods = ("720h", "25h", "48h", "24h", "0")
+        tokens = [client.logical.write("auth/token/create", {"period": one}).auth["accessor"] for one in periods]
+    expected = [f"auth/token/accessors: {accessor}: period exceeds 86400 s" for accessor in tokens[:3]]
+    assert run_change(previous, "token periods") == (sorted(expected), set())
+
+    reader = token_with(previous, 'path "*" { capabilities = ["read", "list", "sudo"] }')
+    assert run_change(previous, "token periods", token=reader) == ([], {"auth/token/lookup-accessor"})
+
+    monkeypatch.setattr(survey, "SCANNED_MAX", 4)
+    assert run_change(previous, "token periods")[1] == {"auth/token/accessors/"}
+
+
+@pytest.mark.exhaustive
+def test_iam_users_are_named_once_their_role_issues_none(previous: Running) -> None:
+    previous.set_vault_mode(enabled=True)
+    policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}]}
+    kinds = {"kept": "iam_user", "deleted": "iam_user", "session": "federation_token"}
+    with moto_server() as aws, previous.client() as client:
+        client.logical.write("sys/namespaces/team", {})
+        client.logical.write("team/sys/mounts/aws", {"type": "aws"})
+        root = {"access_key": "AKIAAAAAAAAAAAAAAAAA", "secret_key": "b"}
+        client.logical.write(
+            "team/aws/config/root", root | {"iam_endpoint": aws.endpoint, "sts_endpoint": aws.endpoint}
+        )
+        for name, kind in kinds.items():
+            role = {"credential_type": kind, "policy_document": json.dumps(policy)}
+            client.logical.write(f"team/aws/roles/{name}", role)
+            client.logical.read(f"team/aws/creds/{name}")
+        client.logical.delete("team/aws/roles/deleted")
+        assert run_change(previous, "lease renewal") == (
+            ["team/aws/creds/deleted/: the role issues no IAM users"],
+            set(),
+        )
 
 
 @pytest.mark.exhaustive
@@ -125,10 +209,12 @@ def test_configuration_is_checked(previous: Running, tmp_path: Path, monkeypatch
 @pytest.mark.exhaustive
 def test_audit_device_that_would_not_open_fails_the_check(previous: Running, tmp_path: Path) -> None:
     (node,) = previous.cluster.nodes
+    (tmp_path / "state").mkdir()
     with previous.client() as client:
         client.logical.write("sys/audit/log", {"type": "file", "options": {"file_path": f"{tmp_path}/state/audit"}})
     assert "with -config" in check(previous)["audit destinations"]["not_checked"][0]
 
+    # The device's file would be among the node's own.
     configure(node, data_dir=str(tmp_path))
     output = Holdfast(previous)("operator upgrade-check", f"-config={node.config_file}", code=1)
     assert "fail  audit destinations" in output
