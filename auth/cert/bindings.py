@@ -15,13 +15,13 @@ from holdfast.auth.cert.ocsp_check import SERVERS_MAX
 from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
+from holdfast.common.certificates.x509_loading import load_pem_certificates
+from holdfast.common.certificates.x509_reader import NORMALIZED_BYTES_MAX
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Duration, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, no_effect
 from holdfast.core.plugin.forms import matches
-from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
-from holdfast.core.plugin.helpers.crypto.x509_reader import NORMALIZED_BYTES_MAX
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument
 

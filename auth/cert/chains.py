@@ -21,9 +21,9 @@ from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.core.plugin.helpers.crypto.x509_loading import is_normalized
+from holdfast.common.certificates.x509_loading import is_normalized
+from holdfast.common.certificates.x509_reader import is_issued_by
 from holdfast.core.plugin.helpers.crypto.x509_names import NAME_TYPES, extension_of, is_allowed, uri_host
-from holdfast.core.plugin.helpers.crypto.x509_reader import is_issued_by
 
 CHAIN_MAX = 16
 _DEPTH_MAX = 8

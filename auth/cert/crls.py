@@ -36,6 +36,7 @@ from holdfast.auth.cert.revocation import (
 )
 from holdfast.auth.common.http_client import BYTES_MAX, check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.common.certificates.x509_loading import load_pem_certificates
 from holdfast.common.clock import is_ahead
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.fallbacks import Fallback
@@ -53,7 +54,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
-from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext

@@ -19,8 +19,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 from holdfast.auth.cert.chains import has_signed
 from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.certificates.x509_loading import build_ocsp_request, load_der_crl, load_pem_crl
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.helpers.crypto.x509_loading import build_ocsp_request, load_der_crl, load_pem_crl
 from holdfast.proto.errors import InvalidArgument, Rejected
 
 SKEW = timedelta(minutes=5)

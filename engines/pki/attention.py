@@ -10,10 +10,10 @@ from datetime import UTC, datetime, timedelta
 import msgspec
 from cryptography.x509 import NameOID
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.helpers.crypto import managed_keys
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuance.issuance_steps import read_time
 from holdfast.engines.pki.issuers import hierarchy

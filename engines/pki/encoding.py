@@ -7,8 +7,8 @@ from typing import NamedTuple
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
-from holdfast.core.plugin.helpers.crypto import x509_reader
-from holdfast.core.plugin.helpers.crypto.x509_loading import decode_block
+from holdfast.common.certificates import x509_reader
+from holdfast.common.certificates.x509_loading import decode_block
 from holdfast.proto.errors import InvalidArgument
 
 PEM_BYTES_MAX = 256 * 1024

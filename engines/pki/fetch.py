@@ -9,8 +9,8 @@ import msgspec
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.names import paced, scan, scan_sorted, select_page

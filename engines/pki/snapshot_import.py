@@ -6,6 +6,7 @@ from collections.abc import Mapping
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin import (
     Base64,
     Boolean,
@@ -19,7 +20,6 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.forms import Objects
-from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced

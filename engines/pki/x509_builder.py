@@ -20,13 +20,13 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.certificates.original_names import encode_with_names
+from holdfast.common.certificates.x509_reader import csr_subject, names_of, parse_certificate, parse_csr
 from holdfast.common.extended_key_usages import normalize_usage
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
-from holdfast.core.plugin.helpers.crypto.x509_reader import csr_subject, names_of, parse_certificate, parse_csr
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.issuance import certificate_policies as policies
 from holdfast.engines.pki.issuers.ca_certificates import CaCertificate, parse_ca
-from holdfast.engines.pki.original_names import encode_with_names
 from holdfast.engines.pki.records import Urls
 from holdfast.proto.errors import InvalidArgument
 

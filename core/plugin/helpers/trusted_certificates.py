@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from datetime import datetime
 
+from holdfast.common.certificates.x509_loading import load_pem_certificates
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
-from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
 
 
 def check_trusted[R](path: str, record_type: type[R], bundle: Callable[[R], str], api_path: str = "") -> RecordCheck:

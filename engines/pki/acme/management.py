@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.engines.pki import encoding, records

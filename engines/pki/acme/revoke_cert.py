@@ -1,6 +1,6 @@
 """The ACME revoke-cert endpoint (RFC 8555, 7.6)."""
 
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.acme import jws

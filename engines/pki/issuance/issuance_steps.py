@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import cluster_urls, keys, records
 from holdfast.engines.pki import encoding as forms

@@ -7,9 +7,9 @@ from typing import Any
 
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import Field, IfEmpty, Texts
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of, is_allowed
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki.issuance.name_validation import to_idna
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
+from holdfast.common.certificates.x509_reader import names_of, parse_certificate
 from holdfast.engines.pki import keys
 
 _CACHED_MAX = 256

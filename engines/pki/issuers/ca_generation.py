@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -25,7 +26,6 @@ from holdfast.core.plugin.helpers.crypto.signing_context import (
     resolve_managed_key,
 )
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records

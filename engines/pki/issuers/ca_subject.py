@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin.names import paced
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.records import Certificate

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from holdfast.core.plugin.helpers.crypto import x509_reader
+from holdfast.common.certificates import x509_reader
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.records import ISSUERS_MAX, IndexEntry, Issuer, Urls
 

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -20,7 +21,6 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.bad_records import MissingRecord
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.periodic import PeriodicContext

@@ -10,9 +10,9 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.internal.replicas import read_without_retries
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.periodic import PeriodicContext

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
+from holdfast.common.certificates.x509_reader import parse_certificate, parse_csr
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.issuance.name_validation import decode_utf8_string, to_idna
 from holdfast.engines.pki.managed.fields import MONTHS_MAX

@@ -7,13 +7,13 @@ import msgspec
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from holdfast.common.certificates.x509_reader import parse_certificate, parse_csr
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.signers import StoredSigner
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.engines.pki import encoding as forms

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import (
     ID_BYTES,
@@ -19,7 +20,6 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     require_hsm,
 )
 from holdfast.core.plugin.helpers.crypto.signers import RemoteSigner
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.internal.context import inline
 from holdfast.core.plugin.side_effects import SideEffect, SideEffectContext

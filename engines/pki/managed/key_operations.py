@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.crypto import jose
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of
@@ -22,7 +23,6 @@ from holdfast.core.plugin.helpers.crypto.key_attributes import (
     Attributes,
     unix_s,
 )
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.soft_delete import Rules, rules
 from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.engines.pki import encoding as forms

@@ -17,7 +17,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.records import Record
 

@@ -9,9 +9,9 @@ import msgspec
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
+from holdfast.common.certificates.x509_reader import is_issued_by, parse_certificate
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
 from holdfast.core.plugin.helpers.crypto.signers import StoredSigner
-from holdfast.core.plugin.helpers.crypto.x509_reader import is_issued_by, parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import x509_builder as certificates

@@ -5,11 +5,11 @@ from datetime import datetime
 import msgspec
 import structlog
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of, mark_for_destruction
 from holdfast.core.plugin.helpers.crypto.signing_context import SigningContext
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, review_entries
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import effects

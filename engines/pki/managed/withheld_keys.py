@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 import msgspec
 
+from holdfast.common.certificates.x509_reader import parse_certificate, parse_csr
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Version
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 
-from holdfast.core.plugin.helpers.crypto import asn1
+from holdfast.common.certificates import asn1
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.revocation import ledger
 from holdfast.engines.pki.x509_builder import CrlTemplate, sign_crl, signature_options

@@ -11,6 +11,8 @@ from typing import Any, ClassVar
 
 from cryptography import x509
 
+from holdfast.common.certificates.x509_loading import load_pem_crl
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import (
     Base64,
     Boolean,
@@ -27,8 +29,6 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import Objects
-from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_crl
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import effects, encoding, records
 from holdfast.engines.pki.records import CrlSettings, Issuer

@@ -13,10 +13,10 @@ from datetime import datetime
 import msgspec
 from cryptography import x509
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.names import paced
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.issuers import hierarchy

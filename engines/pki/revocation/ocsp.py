@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
+from holdfast.common.certificates.x509_reader import hash_name_and_key, parse_certificate
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
-from holdfast.core.plugin.helpers.crypto.x509_reader import hash_name_and_key, parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import x509_builder as certificates

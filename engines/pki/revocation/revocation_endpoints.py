@@ -5,9 +5,9 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.internal.replicas import read_without_retries
 from holdfast.core.plugin.leasing import LeaseContext

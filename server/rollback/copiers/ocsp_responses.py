@@ -5,7 +5,7 @@ from collections import defaultdict
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509 import ocsp
 
-from holdfast.core.plugin.helpers.crypto.x509_loading import build_ocsp_request, load_der_certificate
+from holdfast.common.certificates.x509_loading import build_ocsp_request, load_der_certificate
 from holdfast.engines.pki import records
 from holdfast.engines.pki.records import Certificate
 from holdfast.server.rollback.area import Area, for_each

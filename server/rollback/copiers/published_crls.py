@@ -3,7 +3,7 @@
 A stored revocation is not enough: with `auto_rebuild`, Vault publishes it only when the CRL nears its expiry.
 """
 
-from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_crl
+from holdfast.common.certificates.x509_loading import load_pem_crl
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.revocation import revocation_endpoints
 from holdfast.server.rollback.area import Area

@@ -12,7 +12,7 @@ from support.node.pki import WEB, parsed, pki
 from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_server
 
-from holdfast.core.plugin.helpers.crypto.x509_reader import names_of
+from holdfast.common.certificates.x509_reader import names_of
 from holdfast.engines.pki.encoding import pem
 from holdfast.proto.errors import InvalidArgument
 

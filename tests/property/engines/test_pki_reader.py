@@ -8,8 +8,8 @@ from cryptography import x509
 from support.inputs.foreign_x509 import HOST, KEY_PEM, Encoder, FixedEncoder, sequence, sign
 from support.node.pki import WEB, parsed, pki
 
-from holdfast.core.plugin.helpers.crypto import asn1
-from holdfast.core.plugin.helpers.crypto.x509_normalization import normalize_csr
+from holdfast.common.certificates import asn1
+from holdfast.common.certificates.x509_normalization import normalize_csr
 from holdfast.engines.pki import x509_builder
 from holdfast.engines.pki.encoding import pem
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

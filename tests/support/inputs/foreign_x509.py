@@ -6,7 +6,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from holdfast.core.plugin.helpers.crypto.asn1 import SEQUENCE, SET, join, object_identifier
+from holdfast.common.certificates.asn1 import SEQUENCE, SET, join, object_identifier
 
 HOST = "device.example.com"
 KEY = ec.derive_private_key(0x5EED, ec.SECP256R1())

@@ -7,7 +7,8 @@ from typing import Any, NamedTuple, Protocol
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 
-from holdfast.core.plugin.helpers.crypto import asn1, private_keys, remote_keys
+from holdfast.common.certificates import asn1
+from holdfast.core.plugin.helpers.crypto import private_keys, remote_keys
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.internal.context import Compute, run_without_thread
 

@@ -10,9 +10,9 @@ from support.node.core_node import CoreNode
 from support.node.pki import WEB
 
 from holdfast.auth.cert import CertMethod
-from holdfast.core.plugin.helpers.crypto import asn1
-from holdfast.core.plugin.helpers.crypto.x509_normalization import normalize_certificate
-from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.common.certificates import asn1
+from holdfast.common.certificates.x509_normalization import normalize_certificate
+from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.pki.encoding import pem
 from holdfast.proto.errors import InvalidArgument, Unauthenticated

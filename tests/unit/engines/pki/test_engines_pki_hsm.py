@@ -24,8 +24,8 @@ from support.servers.softhsm import SoftHsm, make_softhsm
 from support.servers.softhsm_keys import import_key
 
 from holdfast.cluster.hsm.processes import Hsm
+from holdfast.common.certificates import asn1
 from holdfast.core.plugin.attention import Reason
-from holdfast.core.plugin.helpers.crypto import asn1
 from holdfast.engines.pki import PkiEngine, encoding
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.managed.model import RETRY_DELAY

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin.helpers.crypto import asn1
+from holdfast.common.certificates import asn1
 
 Signed = x509.Certificate | x509.CertificateRevocationList | x509.CertificateSigningRequest
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
-from holdfast.core.plugin.helpers.crypto.asn1 import (
+from holdfast.common.certificates.asn1 import (
     BIT_STRING,
     BOOLEAN,
     INTEGER,

@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
+from holdfast.common.certificates import asn1, x509_reader
+from holdfast.common.certificates.x509_normalization import LIBRARY_ERRORS, normalize_crl
 from holdfast.common.padded_base64 import decode_padded
-from holdfast.core.plugin.helpers.crypto import asn1, x509_reader
-from holdfast.core.plugin.helpers.crypto.x509_normalization import LIBRARY_ERRORS, normalize_crl
 
 _CERTIFICATE_BLOCK = re.compile("-----BEGIN (?:X509 )?CERTIFICATE-----[^-]+-----END (?:X509 )?CERTIFICATE-----")
 _CRL_BLOCK = re.compile("-----BEGIN X509 CRL-----[^-]+-----END X509 CRL-----")

@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
-from holdfast.core.plugin.helpers.crypto import asn1
-from holdfast.core.plugin.helpers.crypto.x509_normalization import (
+from holdfast.common.certificates import asn1
+from holdfast.common.certificates.x509_normalization import (
     LIBRARY_ERRORS,
     VERSION,
     normalize_certificate,
