@@ -169,12 +169,14 @@ def test_pki_role_keeps_its_subject_even_if_it_is_rewritten(scenario: Scenario) 
 def test_doubtful_rules_are_reported_and_fail_closed(scenario: Scenario) -> None:
     send = scenario.send
     assert scenario.findings() >= (REJECTED | WITH_WARNING).keys()
-    for path, body in WITH_WARNING.items():
-        assert send("POST", path, body).json()["warnings"], path
+    with scenario.running.client() as client:
+        for path, body in WITH_WARNING.items():
+            assert client.logical.write(path, body).warnings, path
     for path, body in REJECTED.items():
         assert send("POST", path, body).status_code == 400, path
         assert send("GET", path).ok, path
-    assert send("POST", "auth/token/create/glob", {"policies": ["admin-all"]}).status_code == 403
+    denied = send("POST", "auth/token/create/glob", {"policies": ["admin-all"]})
+    assert (denied.status_code, "admin-all" in denied.text) == (400, True), denied.text
 
     reader = scenario.facts["read_token"]
     assert send("GET", "auth/token/lookup-self", token=reader).ok

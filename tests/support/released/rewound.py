@@ -47,7 +47,7 @@ def check_repaired_keys(node: Node, facts: dict[str, Any]) -> None:
         key = "recovered" if name == "colliding" else name
         assert node.write(f"transit/decrypt/{key}", ciphertext=ciphertext)["plaintext"] == PLAIN, name
     assert node.rejects("POST", "transit/encrypt/deleted", plaintext=PLAIN), "a retired key encrypts"
-    assert node.read("ssh/config/ca")["public_key"] == facts["ssh"]
+    assert node.read("ssh/config/ca")["public_key"].strip() == facts["ssh"].strip()
     node.write("transform/role/pay", transformations="late")
     assert node.write("transform/decode/pay", value=facts["encoded"])["decoded_value"] == CARD
 

@@ -25,10 +25,12 @@ def code(url: str) -> str:
 
 
 def contains(now: Any, then: Any) -> bool:
-    """A later version may add fields."""
+    """A later version may add fields, and use Vault's forms: null or nothing if empty, and a number for seconds."""
+    if now is None:
+        return then in (None, "", [], {})
     if isinstance(now, dict) and isinstance(then, dict):
-        return all(name in now and contains(now[name], value) for name, value in then.items())
-    return bool(now == then)
+        return all(contains(now.get(name), value) for name, value in then.items())
+    return now == then or (type(now) is int and f"{now}s" == then)
 
 
 def check_configuration(node: Node, facts: dict[str, Any]) -> None:

@@ -27,7 +27,7 @@ def upgrade(running: Running) -> None:
     running.restart(running.cluster.nodes)
 
 
-def write(running: Running, path: str, **data: object) -> dict:
+def write(running: Running, path: str, /, **data: object) -> dict:
     with running.client() as client:
         return client.logical.write(path, data).data
 
