@@ -140,7 +140,7 @@ class Core:
         self.probe = Probe(self._intake, self._admission)
         self.scheduled_requests = ScheduledRequests(self._intake, self._admission)
         doubt_counts = self._measurements.doubtful_requests
-        self._doubts = DoubtReporter(self._router, self.transaction, doubt_counts, in_worker=main is not None)
+        self._doubts = DoubtReporter(self._router, self.transaction, doubt_counts)
         self._slots = RequestSlots(self.inspector, settings.limits)
         guards.limits.add(self._slots.share)
 

@@ -2,7 +2,7 @@
 
 Admission rejects, in the request's transaction, so the rejection is authorized and audited like that of an invalid
 parameter. The node that received the request reports, after it has succeeded. A request is thus reported once, however
-often and wherever it was evaluated, and members send each other no report that an earlier release could not decode.
+often and wherever it was evaluated.
 """
 
 from collections import Counter
@@ -21,7 +21,6 @@ from holdfast.core.request import Operation, Request, Response
 from holdfast.core.strict_requests.spellings import Doubt, find_doubt, may_be_doubtful
 from holdfast.core.strict_requests.state import is_strict
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, Unimplemented
-from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 _ANY_SEGMENT = "{}"
@@ -52,11 +51,10 @@ class DoubtReporter:
     router: Router
     transaction: Callable[[], Transaction]
     counts: Counter[str]
-    in_worker: bool
 
     async def serve(self, request: Request, handle: Callable[[Request], Awaitable[Response]]) -> Response:
         """Serve a request from a client, and set `Response.doubt` if its spelling is doubtful."""
-        response = await handle(await self._for_other_members(request))
+        response = await handle(request)
         if response.doubt:  # the main process has reported it for this worker
             return response
         doubt = None
@@ -68,16 +66,6 @@ class DoubtReporter:
         origin = {"id": request.id, "remote_address": request.remote_address}
         _log.warning("doubtful_request", spelling=doubt.spelling.value, problem=doubt.problem, **origin)
         return replace(response, doubt=doubt.text)
-
-    async def _for_other_members(self, request: Request) -> Request:
-        """Return the request in a form that every member can decode. Below level 8, nothing rejects a spelling."""
-        is_marked = request.has_final_slash or request.has_empty_filter
-        if not is_marked or self.in_worker:  # a worker passes requests only to its own main process
-            return request
-        with suppress(HoldfastError):
-            if compatibility.accepts_final_slashes(await self.transaction().feature_level()):
-                return request
-        return replace(request, has_final_slash=False, has_empty_filter=False)
 
 
 async def _examine(router: Router, txn: Transaction, request: Request) -> Doubt | None:

@@ -4,7 +4,6 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import (
     Boolean,
-    FeatureLevel,
     HandlerContext,
     Operation,
     OperationSpec,
@@ -42,6 +41,5 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         raise PermissionDenied("permission denied: strict_requests applies to every client, so it needs a root token")
     enabled = ctx.data["enabled"]
     if enabled != await is_strict(view):
-        (await view.feature_level()).require(FeatureLevel.V0_9, "strict_requests")
         store_strict_requests(view, enabled=enabled)
     return Response(data={"enabled": enabled})

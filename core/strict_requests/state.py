@@ -1,4 +1,4 @@
-"""The stored setting. It has its own record, which exists only from feature level 8."""
+"""The stored setting. It has its own record."""
 
 from collections.abc import Awaitable
 
@@ -28,5 +28,5 @@ def decode_strict_requests(record: bytes | None) -> bool:
 
 
 def store_strict_requests(txn: Transaction, *, enabled: bool) -> None:
-    """Write the setting. That needs feature level 8, because earlier releases would ignore it."""
+    """Write the setting."""
     txn.put(STRICT_REQUESTS_PATH, msgspec.msgpack.encode(_Setting(enabled=enabled)))

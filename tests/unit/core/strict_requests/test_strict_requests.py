@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 from support.checkout import ROOT
 from support.node.core_node import CoreNode, RecordingAuditDevice
-from support.node.feature_levels import set_level
 from support.node.leader_and_follower import Pair
 from support.node.workers import node_with_workers
 
@@ -17,9 +16,8 @@ from holdfast.core.audit import AuditBroker
 from holdfast.core.measurements import Measurements
 from holdfast.core.request import Request, Response
 from holdfast.core.strict_requests.spellings import Spelling
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented
+from holdfast.proto.errors import InvalidArgument, PermissionDenied, Unimplemented
 from holdfast.server.members.forwarding import decode_request, encode_request
-from holdfast.storage.feature_level import FeatureLevel
 
 PATH = "sys/config/strict-requests"
 CREATE = "auth/token/create"
@@ -57,16 +55,6 @@ async def test_setting_is_off_until_a_root_token_turns_it_on() -> None:
     assert await node.ask("read", PATH, token=admin) == {"enabled": False}
     await node.ask("update", PATH, {"enabled": True})
     assert await node.ask("read", PATH, token=admin) == {"enabled": True}
-
-
-async def test_nothing_is_stored_below_feature_level_8() -> None:
-    node = await CoreNode().bootstrap()
-    await set_level(node, FeatureLevel.V0_8)
-    keys = set(node.consensus.records)
-    with pytest.raises(FailedPrecondition, match="feature level 8"):
-        await node.ask("update", PATH, {"enabled": True})
-    assert await node.ask("update", PATH, {"enabled": False}) == {"enabled": False}
-    assert set(node.consensus.records) == keys
 
 
 async def test_setting_applies_in_namespaces_which_cannot_change_it() -> None:
@@ -153,15 +141,6 @@ async def test_follower_reports_and_the_leader_rejects() -> None:
     await pair.leader.ask("update", PATH, {"enabled": True})
     with pytest.raises(InvalidArgument, match="strict_requests"):
         await pair.follower.core.handle(request)
-
-
-async def test_members_exchange_no_new_field_below_feature_level_8() -> None:
-    pair = WiredPair()
-    await pair.start()
-    await set_level(pair.leader, FeatureLevel.V0_8)
-    assert (await pair.follower.respond("update", ACCESS_KEY, has_final_slash=True)).doubt
-    assert b"has_final_slash" not in pair.sent[-1]
-    assert b"doubt" not in pair.returned[-1]
 
 
 def test_manual_has_a_row_for_each_spelling() -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode, request_id
+from support.node.leases import lease_node
 from support.node.local_consensus import LocalConsensus
 from support.node.stored_state import count_tokens
 
@@ -133,7 +134,7 @@ async def test_revoke_orphan_preserves_children(node: CoreNode) -> None:
 
 
 async def test_cleanup_deletes_the_marker_of_a_parent_from_below_feature_level_3() -> None:
-    node = await CoreNode().bootstrap()
+    node = await lease_node()
     tokens = tokens_prefix(ROOT)
     before = await Transaction(node.consensus, node.barrier).list(f"{tokens}/id")
     parent = await make(node)
