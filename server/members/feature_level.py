@@ -40,7 +40,7 @@ REPORT_AGE_MAX_S = 15.0
 
 UNKNOWN = 0
 
-_log = structlog.stdlib.get_logger("holdfast.server.feature_level")
+_log = structlog.stdlib.get_logger(__name__)
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
-from support.released import LAST_RELEASE, install
+from support.released import install
+from support.released.below_floor import OLD_LEVEL, install_old
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
@@ -18,22 +19,6 @@ from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 pytestmark = pytest.mark.slow
 
 EXIT_FATAL = 70
-OLD_LEVEL = FLOOR_LEVEL - 1
-
-_OLD_RELEASE = f"""
-from holdfast.storage import feature_level
-feature_level.NEWEST_LEVEL = feature_level.FeatureLevel({OLD_LEVEL})
-from holdfast.cluster.peer.tls import Kind
-Kind.protocols = property(lambda kind: [kind.value])
-from holdfast.server.main import main
-main()
-"""
-"""A stand-in for 0.8.0: the last release without its highest level, and with only the first Raft protocol."""
-
-
-def install_old(node: LocalNode) -> None:
-    install(node, LAST_RELEASE)
-    node.daemon[-2:] = ["-c", _OLD_RELEASE]
 
 
 @contextlib.contextmanager

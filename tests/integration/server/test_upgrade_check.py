@@ -1,6 +1,7 @@
 """`holdfast operator upgrade-check` against a node of the previous release."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ from support.checkout import ROOT
 from support.processes.command import Holdfast
 from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import LAST_RELEASE, install
+from support.released.below_floor import install_old
 from support.servers.moto_server import moto_server
 
 from holdfast.client.local import LocalCluster
@@ -125,6 +127,25 @@ def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None
         previous.restart([node])
         eventually(lambda: client.kv.put("upgraded", {"a": "b"}), "the upgraded node serves")
         assert set(check(previous)) == {precondition.area for precondition in PRECONDITIONS}
+
+
+@pytest.mark.exhaustive
+def test_check_fails_until_the_cluster_has_reached_the_floor() -> None:
+    with running_cluster(1, lambda cluster: install_old(cluster.nodes[0])) as running:
+        (node,) = running.cluster.nodes
+        low_level = "the cluster is at feature level 7, and needs level 8"
+        assert check(running, code=1)["feature level"]["outages"] == ["node node-1 runs 0.8.0 or earlier", low_level]
+
+        node.kill()
+        install(node, LAST_RELEASE)
+        running.restart([node])
+        running.cluster.wait_serving()
+        result = check(running, code=1)["feature level"]
+        assert result["outages"] == [low_level]
+
+        (step,) = re.findall("`holdfast (.+?)`", result["advice"])
+        Holdfast(running)(step)
+        check(running)
 
 
 def run_change(running: Running, area: str, **options: Any) -> tuple[list[str], set[str]]:
