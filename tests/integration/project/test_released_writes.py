@@ -22,7 +22,30 @@ A node of the last release ignores such a parameter, and drops it when it writes
 ACTIONS: dict[Parameter, dict[str, object]] = {}
 """A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
 
-CORRECTED: dict[Parameter, str] = {}
+_KEPT_IF_OMITTED = {
+    "auth/azure/config": "max_retries max_retry_delay retry_delay root_password_ttl",
+    "aws/config/root": "username_template",
+    "ldap/config": "credential_type length",
+    "pki/issuer/sample": (
+        "crl_distribution_points delta_crl_distribution_points enable_aia_url_templating issuer_name"
+        " issuing_certificates manual_chain ocsp_servers revocation_signature_algorithm usage"
+    ),
+    "pki/roles/sample": "serial_number_source",
+    "sys/quotas/config": (
+        "absolute_rate_limit_exempt_paths enable_rate_limit_audit_logging enable_rate_limit_response_headers"
+        " rate_limit_exempt_paths"
+    ),
+    "sys/quotas/rate-limit/sample": "path",
+}
+
+CORRECTED: dict[Parameter, str] = {
+    Parameter("auth/jwt/role/sample", "role_type"): "a write with allowed_redirect_uris to a jwt role needs it",
+    **{
+        Parameter(route, name): "a write that omits it keeps it"
+        for route, names in _KEPT_IF_OMITTED.items()
+        for name in names.split()
+    },
+}
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")

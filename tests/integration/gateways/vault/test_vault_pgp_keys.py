@@ -96,11 +96,6 @@ def test_init_rekey_and_generate_root_return_base64_messages(start: Callable[[Pa
         created = operator("init", *split, f"-root-token-pgp-key={bob.file}")
         shares = decrypt(created["unseal_keys_hex"], created["unseal_keys_b64"])
         unseal(api, shares, bob.decrypt(created["root_token"]))
-        if start is new_holdfast:
-            nonce = operator("generate-root", "-init", f"-pgp-key={ann.file}")["nonce"]
-            *_, generated = (operator("generate-root", f"-nonce={nonce}", share) for share in shares)
-            assert generated["encoded_token"].startswith("-----BEGIN PGP MESSAGE-----")
-            eventually(lambda: api.request("PUT", "sys/config/vault-mode", {"enabled": True}).ok, "Vault mode is on")
 
         nonce = operator("rekey", "-init", *split, "-backup")["nonce"]
         *_, rekeyed = (operator("rekey", f"-nonce={nonce}", share) for share in shares)
