@@ -88,12 +88,12 @@ async def test_empty_safety_buffer_is_not_zero(path: str, parameter: str) -> Non
 
 
 @pytest.mark.parametrize("operation", ["update", "patch"])
-@pytest.mark.each_api
-async def test_null_cas_overwrites_nothing_on_vaults_api(operation: str, vault_api: bool) -> None:
+async def test_null_cas_overwrites_nothing_on_vaults_api(operation: str, vault_mode: bool) -> None:
+    """In Vault mode, the node treats this test's requests as those of Vault's API."""
     node = await CoreNode().bootstrap()
     write = {"data": {"a": "second"}, "options": {"cas": None}}
     await node.ask("update", "secret/data/db", write | {"data": {"a": "first"}})
-    if vault_api:
+    if vault_mode:
         with pytest.raises(Conflict):
             await node.ask(operation, "secret/data/db", write)
     else:

@@ -1,4 +1,4 @@
-"""Vault's JSON format of the metrics: intervals in Vault mode, and totals otherwise."""
+"""Vault's JSON format of the metrics: intervals on Vault's API, and totals otherwise."""
 
 import json
 
@@ -7,7 +7,7 @@ from holdfast.server.sys.metrics import MetricsRenderer
 from holdfast.server.telemetry.metrics import Metrics
 
 
-async def test_json_covers_the_last_completed_interval_in_vault_mode() -> None:
+async def test_json_covers_the_last_completed_interval_on_vaults_api() -> None:
     now_s, metrics = 1_800_000_003.0, Metrics(version="")
     renderer = MetricsRenderer(metrics, Runtime(wall_clock=lambda: now_s))
 
