@@ -107,7 +107,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     timeout_s: float = 30.0
     wrap_ttl_s: int = 0
     needs: str = ""
-    vault_api: bool = False
+    vault_api: bool = msgspec.field(default=False, name="lenient")  # the name in forwarded and stored requests
     ignore_unknown: bool = False
     as_stored: bool = False
     mfa: tuple[str, ...] = ()

@@ -19,16 +19,24 @@ from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow
 
-GATED: dict[str, str] = {}
+GATED: dict[str, str] = {
+    "core.vault_mode_setting:Setting.omits_unset": "only the default differs, and the field is always stored",
+}
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
-NOT_STORED: set[str] = set()
+NOT_STORED: set[str] = {
+    "core.audit.entries:AuditEntry",
+    "core.audit.entries:VaultFields",
+    "server.config:NodeConfig",
+}
 """The new or changed types that are only messages, settings or values in memory."""
 
-MOVED: dict[str, str] = {}
+MOVED: dict[str, str] = {
+    "cluster.seal.providers.credentials:BaseCredentials": "cluster.seal.providers.credentials:_Entry",
+}
 """The release's name for each type that was renamed, or whose move `find_moved_classes` cannot follow."""
 
 
