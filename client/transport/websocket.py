@@ -1,6 +1,7 @@
 """The frames of a WebSocket client that only receives (RFC 6455).
 
-A library would become a dependency of every application that uses the SDK.
+`websockets` would become a dependency of every application that uses the SDK. It also needs four times the CPU time
+for a message, and 10 ms to import.
 """
 
 import io

@@ -1,7 +1,7 @@
 """The HTTPS listener for GET /metrics and GET /healthz. It serves one request per connection.
 
 Two fixed routes need no web server, so this uses asyncio streams on the node's event loop. It accepts only TLS, with
-the API listener's certificate.
+the API listener's certificate. `gateways/http` would need more CPU time for each probe.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Reads protobuf messages by field number, so that none of Vault's schema files are needed."""
+"""Reads protobuf messages by field number, so that none of Vault's schema files are needed.
+
+protobuf's `UnknownFieldSet` is slower for storage entries, which are most of a snapshot.
+"""
 
 from datetime import UTC, datetime, timedelta
 

@@ -42,7 +42,7 @@ class Log:
     def take(self) -> list[tuple[str, str, str]]:
         """Return and clear the type, path and error of each entry."""
         lines, self.lines = self.lines, []
-        return [(line["type"], line["request"]["path"], line.get("error", "")) for line in lines]
+        return [(line["type"], line["request"]["path"], line.get("error_code", "")) for line in lines]
 
 
 async def start(log: Log | None = None) -> CoreNode:
