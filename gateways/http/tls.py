@@ -7,6 +7,7 @@ verifies the certificate against its roles at login, and any other request is au
 import contextlib
 import math
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -74,10 +75,11 @@ class Context:
         """Return the OpenSSL context for a new connection. now: a monotonic time in seconds.
 
         OpenSSL generates a context's ticket keys when it is created, and pyOpenSSL cannot replace them. So a connection
-        starts on a short-lived context that has only those keys, and then switches to the one with the certificate.
+        starts on a short-lived context for those keys, and then switches to the one with the listener's certificate.
         """
         if now >= self._rotate_at:
             self._tickets = _configure(self._settings)
+            _add_placeholder_identity(self._tickets)
             self._rotate_at = now + TICKET_KEY_LIFETIME_S
             self._tickets.set_timeout(TICKET_KEY_LIFETIME_S)
             self._tickets.set_tlsext_servername_callback(partial(_on_client_hello, self._identity))
@@ -106,6 +108,15 @@ def _configure(settings: ListenerSettings) -> SSL.Context:
     if not settings.tls_disable_client_certs and not settings.tls_require_and_verify_client_cert:
         context.set_verify(SSL.VERIFY_PEER, _accept_certificate)  # OpenSSL still verifies that the client has the key
     return context
+
+
+def _add_placeholder_identity(context: SSL.Context) -> None:
+    """Add a certificate that no client sees. Without one, OpenSSL rejects a client whose ticket is unknown."""
+    key = ed25519.Ed25519PrivateKey.generate()
+    name = x509.Name.from_rfc4514_string("CN=placeholder")
+    epoch = datetime.fromtimestamp(0, UTC)
+    context.use_certificate(x509.CertificateBuilder(name, name, key.public_key(), 1, epoch, epoch).sign(key, None))
+    context.use_privatekey(key)
 
 
 def _on_client_hello(identity: SSL.Context, connection: SSL.Connection) -> None:
