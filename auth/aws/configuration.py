@@ -9,7 +9,6 @@ from datetime import datetime
 from typing import Annotated, Any
 
 import msgspec
-from cryptography import x509
 
 from holdfast.auth.aws import api
 from holdfast.auth.aws.api import Access
@@ -20,6 +19,7 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.aws_regions import iam_region, sts_host
+from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.common.insecure import Risk, url_risks
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import (
@@ -299,7 +299,7 @@ class _Certificates(Records[Certificate]):
         try:
             if "-----BEGIN" not in pem:
                 pem = decode_padded("".join(pem.split())).decode()
-            x509.load_pem_x509_certificate(pem.encode())
+            load_pem_certificate(pem)
         except ValueError:
             raise InvalidArgument(
                 "aws_public_cert contains no PEM-encoded certificate", field="aws_public_cert"

@@ -8,13 +8,13 @@ from importlib import resources
 from typing import Any
 
 import msgspec
-from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 
 from holdfast.auth.aws import signed_message
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.common.padded_base64 import decode_padded
 
 
@@ -61,7 +61,7 @@ def _decoded(text: str) -> bytes:
 
 
 def _has_signed(pem: str, presented: signed_message.Signed) -> bool:
-    key = x509.load_pem_x509_certificate(pem.encode()).public_key()
+    key = load_pem_certificate(pem).public_key()
     try:
         if isinstance(key, rsa.RSAPublicKey) and isinstance(presented.algorithm, hashes.SHA256):
             key.verify(presented.signature, presented.covered, padding.PKCS1v15(), presented.algorithm)

@@ -10,12 +10,12 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import NameOID
 
-from holdfast.auth.cert.chains import CHAIN_MAX, UNREADABLE, has_signed, is_authority, verify_chain
+from holdfast.auth.cert.chains import CHAIN_MAX, UNREADABLE, is_authority, verify_chain
 from holdfast.auth.cert.ocsp_check import SERVERS_MAX
 from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
-from holdfast.common.certificates.x509_loading import load_pem_certificates
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificate
 from holdfast.common.certificates.x509_reader import NORMALIZED_BYTES_MAX
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.common.insecure import Risk
@@ -167,14 +167,14 @@ class ClientCertificate:
 
 def _load_chain(chain: Sequence[str]) -> list[x509.Certificate]:
     if sum(map(len, chain)) > NORMALIZED_BYTES_MAX:  # anyone can send a chain, so the limit applies to all of it
-        return [x509.load_pem_x509_certificate(pem.encode()) for pem in chain]
-    return [load_pem_certificates(pem)[0] for pem in chain]
+        return [x509.load_pem_x509_certificate(pem.encode()) for pem in chain]  # noqa: TID251
+    return [load_pem_certificate(pem) for pem in chain]
 
 
 def read(pem: str, field: str) -> list[x509.Certificate]:
     """Parse one or more PEM certificates. Raises InvalidArgument."""
     try:
-        certificates = [load_pem_certificates(block)[0] for block in _BLOCK.findall(pem)]
+        certificates = [load_pem_certificate(block) for block in _BLOCK.findall(pem)]
     except UNREADABLE:
         certificates = []
     if not certificates:

@@ -13,16 +13,14 @@ from datetime import datetime
 from typing import Any
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, rsa
-from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.common.certificates.x509_loading import is_normalized
-from holdfast.common.certificates.x509_reader import is_issued_by
+from holdfast.common.certificates.x509_loading import has_signed, is_normalized
 from holdfast.core.plugin.helpers.crypto.x509_names import NAME_TYPES, extension_of, is_allowed, uri_host
 
 CHAIN_MAX = 16
@@ -77,17 +75,6 @@ def is_authority(certificate: x509.Certificate) -> bool:
         return bool(certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca)
     except (x509.ExtensionNotFound, *UNREADABLE):
         return False
-
-
-def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
-    """Return whether a certificate has an issuer's name and signature."""
-    try:
-        if is_normalized(certificate) or is_normalized(issuer):
-            return is_issued_by(certificate.public_bytes(Encoding.DER), issuer.public_bytes(Encoding.DER))
-        certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, TypeError, UnsupportedAlgorithm, *UNREADABLE):
-        return False
-    return True
 
 
 def find_defect(authority: x509.Certificate) -> str:

@@ -16,10 +16,15 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
-from holdfast.auth.cert.chains import has_signed
 from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.common.certificates.x509_loading import build_ocsp_request, load_der_crl, load_pem_crl
+from holdfast.common.certificates.x509_loading import (
+    build_ocsp_request,
+    has_signed,
+    load_der_crl,
+    load_ocsp_response,
+    load_pem_crl,
+)
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.proto.errors import InvalidArgument, Rejected
 
@@ -264,7 +269,7 @@ def is_good(
         or b""
     )
     try:
-        response = ocsp.load_der_ocsp_response(encoded)
+        response = load_ocsp_response(encoded)
         if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
             raise Rejected(f"{_WHO_ANSWERS} returned the error {response.response_status.name}")
         _check_signature(response, issuer, trusted, now)

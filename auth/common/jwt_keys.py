@@ -16,12 +16,12 @@ import msgspec
 import structlog
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
-from cryptography.x509 import load_pem_x509_certificate
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.common.insecure import url_risks
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
@@ -190,7 +190,7 @@ def read_public_key(pem: str, field: str = "jwt_validation_pubkeys") -> Any:
     try:
         encoded = pem.strip().encode()
         if b"BEGIN CERTIFICATE" in encoded:
-            return load_pem_x509_certificate(encoded).public_key()
+            return load_pem_certificate(encoded).public_key()
         return load_pem_public_key(encoded)
     except ValueError, UnsupportedAlgorithm:
         raise InvalidArgument(

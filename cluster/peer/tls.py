@@ -13,11 +13,11 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX
+from holdfast.common.certificates.x509_loading import load_pem_certificate, load_pem_certificates
 from holdfast.common.file_copies import FileCopies
 from holdfast.common.network.errors import LookupFailed, failed_step
 from holdfast.proto.errors import FailedPrecondition
@@ -86,7 +86,7 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "", files: File
     """
     files = files or FileCopies(tls.paths)
     try:
-        own = x509.load_pem_x509_certificate(files.read(tls.cert_file))
+        own = load_pem_certificate(files.read(tls.cert_file))
     except OSError as error:
         raise FailedPrecondition(f"The certificate {tls.cert_file} cannot be read: {error.strerror}.") from None
     except ValueError:
@@ -195,7 +195,7 @@ def certificates(content: bytes) -> str:
     Comments in any encoding and a byte-order mark are dropped: OpenSSL accepts them in a file, but not in a string.
     """
     try:
-        parsed = x509.load_pem_x509_certificates(content)
+        parsed = load_pem_certificates(content)
     except ValueError:
         raise FailedPrecondition("the CA bundle for a cluster's nodes holds no PEM certificate") from None
     return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in parsed)
@@ -204,14 +204,14 @@ def certificates(content: bytes) -> str:
 @lru_cache(maxsize=64)
 def fingerprints(authorities: str) -> frozenset[str]:
     """Return the fingerprints of PEM certificates, in the form used to name the CA of a caller from another cluster."""
-    parsed = x509.load_pem_x509_certificates(authorities.encode())
+    parsed = load_pem_certificates(authorities)
     return frozenset(fingerprint(certificate.public_bytes(Encoding.DER)) for certificate in parsed)
 
 
 def ca_names(authorities: bytes) -> list[str]:
     """Return the common name and the start of the fingerprint of each PEM certificate, for display."""
     names = []
-    for certificate in x509.load_pem_x509_certificates(authorities):
+    for certificate in load_pem_certificates(authorities):
         common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         name = str(common_names[0].value) if common_names else certificate.subject.rfc4514_string()
         names.append(f"{name} ({fingerprint(certificate.public_bytes(Encoding.DER))[:8]})")

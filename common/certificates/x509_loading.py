@@ -1,4 +1,4 @@
-"""Replacements for `cryptography`'s loaders, for code that verifies certificates and CRLs that may not be strict DER.
+"""Replacements for `cryptography`'s loaders, for certificates, CRLs and OCSP responses that may not be strict DER.
 
 Such input gives a wrapper, which has the fields of the normalized copy, but encodes, compares and verifies the original
 bytes. The library's own functions reject a wrapper with TypeError. The loaders raise what the library's do.
@@ -11,16 +11,26 @@ from contextlib import suppress
 from typing import Any, cast
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from holdfast.common.certificates import asn1, x509_reader
-from holdfast.common.certificates.x509_normalization import LIBRARY_ERRORS, normalize_crl
+from holdfast.common.certificates.x509_normalization import (
+    LIBRARY_ERRORS,
+    normalize_crl,
+    normalize_names,
+    normalize_response_data,
+)
 from holdfast.common.padded_base64 import decode_padded
 
-_CERTIFICATE_BLOCK = re.compile("-----BEGIN (?:X509 )?CERTIFICATE-----[^-]+-----END (?:X509 )?CERTIFICATE-----")
+_CERTIFICATE_BLOCK = re.compile(
+    "-----BEGIN (?:X509 )?CERTIFICATE-----(?:[^-]++|-(?!----))++-----END (?:X509 )?CERTIFICATE-----"
+)
 _CRL_BLOCK = re.compile("-----BEGIN X509 CRL-----[^-]+-----END X509 CRL-----")
+_FIRST_OPTIONAL = 0xA0
+"""The tag of an OCSP response's body, and of the certificates in that."""
 
 
 class _Wrapper:
@@ -57,6 +67,21 @@ class _Crl(_Wrapper):
         return x509_reader.is_signature_valid(self._fields, asn1.split(self._der)[0], key)
 
 
+class _OcspResponse(_Wrapper):
+    def __init__(self, der: bytes) -> None:
+        status, body = asn1.split(der)
+        kind, basic = asn1.split(asn1.content(body, _FIRST_OPTIONAL))
+        self.tbs_response_bytes, algorithm, signature, *lists = asn1.split(asn1.content(basic, asn1.OCTET_STRING))
+        self._certificates = [each for field in lists for each in asn1.split(asn1.content(field, _FIRST_OPTIONAL))]
+        basic = asn1.join(asn1.SEQUENCE, normalize_response_data(self.tbs_response_bytes), algorithm, signature)
+        body = asn1.join(_FIRST_OPTIONAL, asn1.join(asn1.SEQUENCE, kind, asn1.join(asn1.OCTET_STRING, basic)))
+        super().__init__(der, ocsp.load_der_ocsp_response(asn1.join(asn1.SEQUENCE, status, body)))
+
+    @property
+    def certificates(self) -> list[x509.Certificate]:
+        return [load_der_certificate(der) for der in self._certificates]
+
+
 def decode_block(block: str) -> bytes:
     """Return the content of a PEM block, without its headers. Raise ValueError if it is not base64."""
     lines = block.split("-----")[2].splitlines()
@@ -77,14 +102,51 @@ def load_der_certificate(der: bytes) -> x509.Certificate:
     try:
         fields = x509_reader.parse_certificate(der)
     except ValueError:
-        return x509.load_der_x509_certificate(der)
+        fields = _load_partly(der)
     return fields if fields.public_bytes(Encoding.DER) == der else cast("x509.Certificate", _Certificate(der, fields))
 
 
-def load_pem_certificates(text: str) -> list[x509.Certificate]:
+def _load_partly(der: bytes) -> x509.Certificate:
+    """Load a certificate that has an unreadable field, which many callers never need."""
+    try:
+        return x509.load_der_x509_certificate(der)
+    except ValueError:
+        return x509.load_der_x509_certificate(normalize_names(der))
+
+
+def load_pem_certificate(pem: str | bytes) -> x509.Certificate:
+    """Load the first certificate in a text."""
+    return load_der_certificate(decode_block(_find_certificate_blocks(pem)[0]))
+
+
+def load_pem_certificates(pem: str | bytes) -> list[x509.Certificate]:
     """Load the certificates in a text, which must have at least one."""
-    certificates = [load_der_certificate(decode_block(block)) for block in _CERTIFICATE_BLOCK.findall(text)]
-    return certificates or x509.load_pem_x509_certificates(text.encode())
+    return [load_der_certificate(decode_block(block)) for block in _find_certificate_blocks(pem)]
+
+
+def _find_certificate_blocks(pem: str | bytes) -> list[str]:
+    blocks = _CERTIFICATE_BLOCK.findall(pem if isinstance(pem, str) else pem.decode("latin-1"))
+    if not blocks:
+        raise ValueError("the text has no certificate in PEM")
+    return blocks
+
+
+def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """Return whether a certificate has an issuer's name and signature."""
+    try:
+        if is_normalized(certificate) or is_normalized(issuer):
+            return x509_reader.is_issued_by(certificate.public_bytes(Encoding.DER), issuer.public_bytes(Encoding.DER))
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, *LIBRARY_ERRORS):
+        return False
+    return True
+
+
+def load_ocsp_response(der: bytes) -> ocsp.OCSPResponse:
+    """Load an OCSP response. Only the responder's name and the certificates need not be strict DER."""
+    with suppress(ValueError):
+        return ocsp.load_der_ocsp_response(der)
+    return cast("ocsp.OCSPResponse", _OcspResponse(der))
 
 
 def load_der_crl(der: bytes) -> x509.CertificateRevocationList:

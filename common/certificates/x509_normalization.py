@@ -42,15 +42,22 @@ _NAME_BYTES_MAX = 4096
 
 _EXTENSIONS = 0xA3
 _ATTRIBUTES = 0xA0
+_RESPONDER_NAME = 0xA1
 _KEY_IDENTIFIER = 0x80
 _DIRECTORY_NAME = 0xA4
 _X400_AND_EDI_NAMES = (0xA3, 0xA5)
+_NUMERIC_STRING = 0x12
 _PRINTABLE_STRING = 0x13
 _T61_STRING = 0x14
+_IA5_STRING = 0x16
 _UTC_TIME = 0x17
 _GENERALIZED_TIME = 0x18
 
-_PRINTABLE = re.compile(rb"[A-Za-z0-9 '()+,./:=?-]*")
+_ALPHABETS = {
+    _NUMERIC_STRING: re.compile(rb"[0-9 ]*"),
+    _PRINTABLE_STRING: re.compile(rb"[A-Za-z0-9 '()+,./:=?-]*"),
+    _IA5_STRING: re.compile(rb"[\x00-\x7f]*"),
+}
 _FALSE = join(BOOLEAN, b"\x00")
 _TRUE = join(BOOLEAN, b"\xff")
 _ZERO = join(INTEGER, b"\x00")
@@ -61,6 +68,12 @@ _EXTENSION_REQUEST = object_identifier("1.2.840.113549.1.9.14")
 _UNSTRUCTURED_NAME = object_identifier("1.2.840.113549.1.9.2")
 _LISTS = {object_identifier(kind.oid.dotted_string) for kind in (x509.SubjectAlternativeName, x509.ExtendedKeyUsage)}
 """The extensions that mean nothing when they are empty."""
+
+_FILLED_LISTS = {
+    object_identifier(x509.CertificatePolicies.oid.dotted_string): join(SEQUENCE, object_identifier("2.999")),
+    object_identifier(x509.IssuerAlternativeName.oid.dotted_string): join(_DIRECTORY_NAME, join(SEQUENCE)),
+}
+"""A meaningless entry for each of these lists, if it is empty and critical: a verifier must still see the extension."""
 
 _ECDSA = {object_identifier(f"1.2.840.10045.4.{suffix}") for suffix in ("1", "3.1", "3.2", "3.3", "3.4")}
 _ED25519 = join(SEQUENCE, object_identifier("1.3.101.112"))
@@ -89,6 +102,25 @@ def normalize_certificate(der: bytes) -> bytes:
         extensions and join(_EXTENSIONS, extensions),
     )
     return join(SEQUENCE, body, _algorithm(algorithm), signature)
+
+
+def normalize_names(der: bytes) -> bytes:
+    """Return a certificate whose issuer and subject are in strict DER. Its other fields may remain unreadable."""
+    body, algorithm, signature = split(der)
+    fields = split(body)
+    version = fields.pop(0) if fields and fields[0][0] == VERSION else b""
+    serial, inner_algorithm, issuer, validity, subject, *rest = fields
+    body = join(SEQUENCE, version, serial, inner_algorithm, _name(issuer), validity, _name(subject), *rest)
+    return join(SEQUENCE, body, algorithm, signature)
+
+
+def normalize_response_data(der: bytes) -> bytes:
+    """Return the signed part of an OCSP response, with the responder's name in strict DER."""
+    fields = split(der)
+    responder = 1 if fields and fields[0][0] == VERSION else 0
+    if len(fields) > responder and fields[responder][0] == _RESPONDER_NAME:
+        fields[responder] = join(_RESPONDER_NAME, _name(content(fields[responder], _RESPONDER_NAME)))
+    return join(SEQUENCE, *fields)
 
 
 def normalize_csr(der: bytes) -> bytes:
@@ -163,7 +195,7 @@ def _name_attribute(attribute: bytes) -> bytes:
     if tag == _T61_STRING and text.decode(errors="ignore").encode() != text:
         text = text.decode("latin-1").encode()
         tag = UTF8_STRING
-    elif tag == _PRINTABLE_STRING and not _PRINTABLE.fullmatch(text):
+    elif tag in _ALPHABETS and not _ALPHABETS[tag].fullmatch(text):
         tag = UTF8_STRING
     return join(SEQUENCE, oid, join(tag, text))
 
@@ -178,6 +210,8 @@ def _extensions(lists: list[bytes]) -> bytes:
             value = _REWRITERS.get(oid, bytes)(content(wrapped, OCTET_STRING))
             if oid in _LISTS and not split(value):
                 continue
+            if is_critical and oid in _FILLED_LISTS and not split(value):
+                value = join(SEQUENCE, _FILLED_LISTS[oid])
             rewritten = join(SEQUENCE, oid, _TRUE if is_critical else b"", join(OCTET_STRING, value))
             _check_readable(rewritten)
         except LIBRARY_ERRORS:

@@ -32,6 +32,8 @@ _CACHED_MAX = 256
 
 # Many old roots have the serial number 0.
 warnings.filterwarnings("ignore", "Parsed a serial number which wasn't positive")
+# AWS signs identity documents with DSA, and old CAs have such keys.
+warnings.filterwarnings("ignore", "DSA is deprecated")
 
 
 class Names(NamedTuple):

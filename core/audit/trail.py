@@ -9,6 +9,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.common import json_worker
+from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.common.json_codec import dumps, has_many_values, is_expensive_value, loads
 from holdfast.core.audit import vault_format
 from holdfast.core.audit.broker import AuditBroker, AuditSource
@@ -570,6 +571,6 @@ def _wrapping(hasher: Hasher, response: Response) -> Any:
 def serial_number(certificate: str) -> str:
     """Return the serial number of a PEM certificate, as an entry shows it."""
     try:
-        return str(x509.load_pem_x509_certificate(certificate.encode()).serial_number)
+        return str(load_pem_certificate(certificate).serial_number)
     except ValueError, x509.InvalidVersion:
         return "unreadable"

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
-from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.core.plugin import Integer, Object, Text
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format
 from holdfast.engines.database.records import Config
@@ -78,7 +78,7 @@ def key_config(credential_type: str, sent: Mapping[str, Any]) -> dict[str, Any]:
         if not sent[name]:
             raise _invalid(f"missing required {name}")
     try:
-        certificate = x509.load_pem_x509_certificate(sent["ca_cert"].encode())
+        certificate = load_pem_certificate(sent["ca_cert"])
         key = load_pem_private_key(sent["ca_private_key"].encode(), None, unsafe_skip_rsa_key_validation=True)
         is_pair = certificate.public_key() == key.public_key()
     except ValueError, TypeError, UnsupportedAlgorithm:

@@ -1,5 +1,6 @@
 """Generates the credential of a dynamic user: a password, an RSA key or a client certificate."""
 
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -17,6 +18,9 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from holdfast.common.certificates.original_names import encode_with_names
+from holdfast.common.certificates.x509_loading import load_pem_certificate
+from holdfast.common.certificates.x509_reader import names_of
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.engines.database.credential_types import CERTIFICATE, RSA_KEY
@@ -76,7 +80,7 @@ def public_key(private_key: str) -> str:
 
 def certify(role: Role, credential: Credential, now: datetime, expires: datetime) -> str:
     """Return a client certificate from a role's CA, in PEM."""
-    issuer, signer = x509.load_pem_x509_certificate(role.key_config["ca_cert"].encode()), _load(role.ca_private_key)
+    issuer, signer = load_pem_certificate(role.key_config["ca_cert"]), _load(role.ca_private_key)
     builder = x509.CertificateBuilder(
         issuer_name=issuer.subject,
         subject_name=x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, credential.common_name)]),
@@ -91,7 +95,8 @@ def certify(role: Role, credential: Credential, now: datetime, expires: datetime
             authority = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)
             builder = builder.add_extension(authority, critical=False)
     digest = None if isinstance(signer, ed25519.Ed25519PrivateKey) else _HASHES[role.key_config["signature_bits"]]
-    return builder.sign(signer, digest).public_bytes(Encoding.PEM).decode().strip()
+    issuer_name = names_of(issuer.public_bytes(Encoding.DER)).subject
+    return ssl.DER_cert_to_PEM_cert(encode_with_names(builder.sign(signer, digest), signer, issuer=issuer_name)).strip()
 
 
 def _load(key: str) -> Any:

@@ -30,6 +30,7 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_an
 from cryptography.x509.oid import NameOID
 
 from holdfast.common import json_codec
+from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
@@ -102,7 +103,7 @@ def fingerprint(pem: str) -> str:
 def certificate_fingerprint(pem: bytes) -> str:
     """Return the fingerprint of a PEM certificate's key, or "" if it cannot be parsed and so was not uploaded here."""
     try:
-        public = x509.load_pem_x509_certificate(pem).public_key()
+        public = load_pem_certificate(pem).public_key()
     except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return ""
     return fingerprint(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode())

@@ -392,14 +392,15 @@ def name_of(subject: Subject) -> x509.Name:
         if not value:
             continue
         if attribute == "domain_components":  # ordered; a DN's string form begins with its last attribute
-            parts += [[x509.NameAttribute(SUBJECT_ATTRIBUTES[attribute], item)] for item in reversed(value)]
+            oid = SUBJECT_ATTRIBUTES[attribute]
+            parts += [[x509.NameAttribute(oid, item, _default_type(attribute, item))] for item in reversed(value)]
             continue
         values = [value] if isinstance(value, str) else dict.fromkeys(value)
         attributes = [
             x509.NameAttribute(
                 SUBJECT_ATTRIBUTES[attribute],
                 item,
-                _string_type(item) if subject.order == VAULT_ORDER else None,
+                _string_type(item) if subject.order == VAULT_ORDER else _default_type(attribute, item),
                 _validate=subject.check_lengths,
             )
             for item in values
@@ -421,6 +422,11 @@ def subject_of(plan: CertificateTemplate) -> x509.Name:
         else item
         for item in name
     )
+
+
+def _default_type(attribute: str, text: str) -> _ASN1Type | None:
+    """Return None for the attribute's own string type, unless that is IA5String and the text is not ASCII."""
+    return _ASN1Type.UTF8String if attribute in ("domain_components", "email") and not text.isascii() else None
 
 
 def _string_type(text: str) -> _ASN1Type:

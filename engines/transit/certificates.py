@@ -8,6 +8,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from holdfast.common.certificates.x509_loading import load_der_certificate, load_pem_certificates
 from holdfast.core.plugin import HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto import remote_keys
@@ -69,7 +70,7 @@ async def set_certificate(ctx: HandlerContext, view: StorageView) -> Response:
     """Store the certificate chain of a key version."""
     key, number = await _load_signing_version(ctx, view)
     try:
-        chain = x509.load_pem_x509_certificates(ctx.data["certificate_chain"].encode(errors="replace"))
+        chain = load_pem_certificates(ctx.data["certificate_chain"])
     except ValueError:
         raise InvalidArgument("certificate_chain must be certificates in PEM", field="certificate_chain") from None
     if len(chain) > _CERTIFICATES_MAX:
@@ -87,7 +88,7 @@ async def set_certificate(ctx: HandlerContext, view: StorageView) -> Response:
 
 def chain_pem(chain: Sequence[bytes]) -> str:
     """Convert DER certificates to a PEM bundle."""
-    pems = (x509.load_der_x509_certificate(der).public_bytes(serialization.Encoding.PEM) for der in chain)
+    pems = (load_der_certificate(der).public_bytes(serialization.Encoding.PEM) for der in chain)
     return b"".join(pems).decode().strip()
 
 

@@ -13,11 +13,14 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from holdfast.common.certificates.original_names import encode_with_names
+from holdfast.common.certificates.x509_loading import load_der_certificate, load_pem_certificate
+from holdfast.common.certificates.x509_reader import names_of
 from holdfast.common.file_kinds import exists
 from holdfast.common.files import create_file, save_file
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
@@ -104,15 +107,6 @@ def issue_node(
     return _write(files, certificate, key)
 
 
-def issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
-    """Return whether `authority` directly signed the certificate."""
-    try:
-        certificate.verify_directly_issued_by(authority)
-    except ValueError, TypeError, InvalidSignature:
-        return False
-    return True
-
-
 def renew_node(
     directory: Path,
     node_id: str,
@@ -132,7 +126,7 @@ def renew_node(
     _check_node(node_id, days)
     cert_file = directory / f"{node_id}.crt"
     try:
-        old = x509.load_pem_x509_certificate(cert_file.read_bytes())
+        old = load_pem_certificate(cert_file.read_bytes())
         names = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except OSError, ValueError, x509.ExtensionNotFound:
         raise FailedPrecondition(
@@ -156,7 +150,7 @@ def renew_node(
 
 def describe_expiry(cert_file: Path) -> str:
     """Return when a node's certificate expires, and whether the CA in the same directory limits that."""
-    end = x509.load_pem_x509_certificate(cert_file.read_bytes()).not_valid_after_utc
+    end = load_pem_certificate(cert_file.read_bytes()).not_valid_after_utc
     if end < _load_ca(cert_file.parent).certificate.not_valid_after_utc:
         return f"The certificate expires on {end:%Y-%m-%d}."
     return f"The certificate expires with its CA on {end:%Y-%m-%d}. Before then, see docs/operations/replace-ca.md"
@@ -188,7 +182,7 @@ class Authority:
     def load(cls, certificate_pem: bytes, key_pem: bytes, where: str) -> Authority:
         """Load a certificate and its unencrypted key. Raises FailedPrecondition, naming `where`, if invalid."""
         try:
-            certificate = x509.load_pem_x509_certificate(certificate_pem)
+            certificate = load_pem_certificate(certificate_pem)
             key = serialization.load_pem_private_key(key_pem, password=None)
         except ValueError, TypeError, UnsupportedAlgorithm:
             raise FailedPrecondition(f"ca.crt or ca.key {where} is not an unencrypted PEM file.") from None
@@ -237,7 +231,8 @@ class Authority:
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(ca_key_id), critical=False)
         )
-        return builder.sign(self.key, hashes.SHA256())
+        issuer = names_of(ca_certificate.public_bytes(serialization.Encoding.DER)).subject
+        return load_der_certificate(encode_with_names(builder.sign(self.key, hashes.SHA256()), self.key, issuer=issuer))
 
 
 def _now(now: datetime | None) -> datetime:

@@ -10,12 +10,12 @@ from datetime import timedelta
 from pathlib import Path
 
 import structlog
-from cryptography import x509
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.certificates.x509_loading import load_pem_certificates
 from holdfast.common.file_copies import READ_TIMEOUT_S, FileCopies
 from holdfast.common.path_threads import call_for_path, run_for_path
 from holdfast.core.plugin.helpers.times import rfc3339_of
@@ -110,7 +110,7 @@ class Certificates(Collector):
     def _note(self, files: FileCopies) -> None:
         self._validity = CertificateValidity(self._config, files)
         for port, tls in (("api", self._config.api.tls), ("cluster", self._config.cluster.tls)):
-            certificate = x509.load_pem_x509_certificates(files.read(tls.cert_file))[0]
+            certificate = load_pem_certificates(files.read(tls.cert_file))[0]
             end = certificate.not_valid_after_utc
             self._expiry_s[port] = end.timestamp()
             notice = min(EXPIRY_WARNING, (end - certificate.not_valid_before_utc) * REMINDER_SHARE)

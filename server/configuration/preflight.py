@@ -14,12 +14,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificates
 from holdfast.common.file_copies import FileCopies
 from holdfast.common.file_kinds import exists, is_directory
 from holdfast.server import plugins
 from holdfast.server.audit import settings as audit_settings
 from holdfast.server.certificates import peer as peer_certificates
-from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate, list_tls_files
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.configuration.private_files import readable_by_all
@@ -107,17 +107,17 @@ def _check_tls(files: TlsCopies, tls: TlsFiles, prefix: str, now: datetime) -> x
 
 def _check_signed(files: TlsCopies, tls: TlsFiles, prefix: str, certificate: x509.Certificate) -> None:
     """Check that a certificate without intermediates is signed directly by the CA."""
-    if len(x509.load_pem_x509_certificates(_read(files, tls.cert_file, f"{prefix}.cert_file"))) > 1:
+    if len(load_pem_certificates(_read(files, tls.cert_file, f"{prefix}.cert_file"))) > 1:
         return
-    authorities = x509.load_pem_x509_certificates(_read(files, tls.ca_file, f"{prefix}.ca_file"))
-    if not any(issued_by(certificate, authority) for authority in authorities):
+    authorities = load_pem_certificates(_read(files, tls.ca_file, f"{prefix}.ca_file"))
+    if not any(has_signed(authority, certificate) for authority in authorities):
         raise ConfigError(f"{prefix}.cert_file: not signed by the CA in {prefix.rpartition(' ')[2]}.ca_file")
 
 
 def _certificate(files: TlsCopies, name: str, field: str) -> x509.Certificate:
     """Return the first certificate in a PEM file."""
     try:
-        return x509.load_pem_x509_certificates(_read(files, name, field))[0]
+        return load_pem_certificates(_read(files, name, field))[0]
     except ValueError as error:
         raise ConfigError(f"{field}: not a PEM certificate") from error
 

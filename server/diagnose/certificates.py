@@ -12,8 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificates
 from holdfast.server.certificates.peer import check_secret
-from holdfast.server.certificates.pki import issued_by
 from holdfast.server.certificates.reload import EXPIRY_WARNING
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate, parse_address
 from holdfast.server.configuration.private_files import in_kubernetes_volume
@@ -87,20 +87,20 @@ def check_chain(section: str, tls: TlsFiles) -> Finding:
     """Check that the certificate chains to the CA through the intermediates in its file."""
     check = f"certificate.{section}.chain"
     try:
-        chain = x509.load_pem_x509_certificates(Path(tls.cert_file).read_bytes())
-        authorities = x509.load_pem_x509_certificates(Path(tls.ca_file).read_bytes())
+        chain = load_pem_certificates(Path(tls.cert_file).read_bytes())
+        authorities = load_pem_certificates(Path(tls.ca_file).read_bytes())
     except OSError as error:
         return failed(check, f"{error.filename} cannot be read: {error.strerror}", f"correct {section}.tls.ca_file")
     except ValueError:
         return failed(check, f"{tls.ca_file} holds no PEM certificate", f"correct {section}.tls.ca_file")
     for issued, issuer in itertools.pairwise(chain):
-        if not issued_by(issued, issuer):
+        if not has_signed(issuer, issued):
             return failed(
                 check,
                 f"the chain in {tls.cert_file} is broken",
                 "order the chain so that each certificate is followed by its issuer",
             )
-    if not any(issued_by(chain[-1], authority) for authority in authorities):
+    if not any(has_signed(authority, chain[-1]) for authority in authorities):
         return failed(
             check, f"{tls.cert_file} was not issued by the CA in {tls.ca_file}", "issue the certificate with this CA"
         )
@@ -166,7 +166,7 @@ def _matches(host: str, name: str) -> bool:
 def _load(name: str) -> x509.Certificate | str:
     """Return the first certificate in a file, or an error message."""
     try:
-        return x509.load_pem_x509_certificates(Path(name).read_bytes())[0]
+        return load_pem_certificates(Path(name).read_bytes())[0]
     except OSError as error:
         return f"{name} cannot be read: {error.strerror}"
     except ValueError:

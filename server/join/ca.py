@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from cryptography import x509
 
 from holdfast.cluster.raft.consensus import Member
+from holdfast.common.certificates.x509_loading import load_pem_certificates
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.helpers.times import rfc3339
@@ -34,7 +35,7 @@ class JoinEnvironment:
 
     def trusts(self, authority: Authority) -> bool:
         """Return whether the nodes accept the peer certificates that a CA signs."""
-        trusted = map(join_token.fingerprint, x509.load_pem_x509_certificates(self.cluster_ca))
+        trusted = map(join_token.fingerprint, load_pem_certificates(self.cluster_ca))
         return join_token.fingerprint(authority.certificate) in trusted
 
     async def signing_authority(self, view: StorageView) -> Authority:

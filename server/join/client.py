@@ -17,13 +17,13 @@ from typing import Any
 import grpc
 import yaml
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from google.rpc import error_details_pb2  # type: ignore[import-untyped]
 from grpc_status import rpc_status
 
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificate
 from holdfast.common.file_kinds import exists
 from holdfast.common.network.connect import open_socket, tls_handshake
 from holdfast.common.network.libraries import grpc_target
@@ -184,7 +184,7 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
     except (OSError, ValueError) as error:
         advice = f". If that node has tls_disable: {TLS_REQUIRED}" if isinstance(error, ssl.SSLError) else ""
         raise Unavailable(f"no TLS server responds at {address} ({describe_failure(error)}){advice}") from None
-    leaf = x509.load_pem_x509_certificate(leaf_pem.encode())
+    leaf = load_pem_certificate(leaf_pem)
     # gRPC accepts the pinned leaf certificate as a root; the override satisfies host name verification.
     if names := _names(leaf):
         options["grpc.ssl_target_name_override"] = names[0]
@@ -193,10 +193,9 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
             address, lambda: JoinServiceStub(channel).CaCertificate(pb.CaCertificateRequest(), timeout=CALL_S)
         )
     # This check gives a clear error. The address is authenticated by the second connection, which trusts only this CA.
-    with suppress(ValueError, TypeError, InvalidSignature):
-        authority = x509.load_pem_x509_certificate(response.certificate)
-        leaf.verify_directly_issued_by(authority)
-        if join_token.fingerprint(authority) == fingerprint:
+    with suppress(ValueError, TypeError):
+        authority = load_pem_certificate(response.certificate)
+        if has_signed(authority, leaf) and join_token.fingerprint(authority) == fingerprint:
             return authority.public_bytes(serialization.Encoding.PEM)  # the response may hold further certificates
     raise WrongCluster(
         f"{address} does not belong to the cluster that created the join token: its certificate was not"

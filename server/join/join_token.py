@@ -13,8 +13,8 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificates
 from holdfast.server import printed_token
-from holdfast.server.certificates.pki import issued_by
 
 TLS_REQUIRED = (
     "a join token is only sent over TLS; enable TLS on the listener, or add the new node through the cluster port"
@@ -72,6 +72,6 @@ def fingerprint(certificate: x509.Certificate) -> bytes:
 
 def issuer(certificate_pem: bytes, bundle_pem: bytes) -> x509.Certificate | None:
     """Return the CA in the bundle that directly signed the certificate, or None."""
-    certificate = x509.load_pem_x509_certificates(certificate_pem)[0]
-    authorities = x509.load_pem_x509_certificates(bundle_pem)
-    return next((authority for authority in authorities if issued_by(certificate, authority)), None)
+    certificate = load_pem_certificates(certificate_pem)[0]
+    authorities = load_pem_certificates(bundle_pem)
+    return next((authority for authority in authorities if has_signed(authority, certificate)), None)

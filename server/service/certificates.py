@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from cryptography import x509
 
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificates
 from holdfast.common.file_copies import FileCopies
-from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import NodeConfig, client_listeners
 from holdfast.server.service.checks import Check, FailedCheck
 
@@ -46,8 +46,8 @@ class CertificateValidity:
 
 def _read_validity(files: FileCopies, cert_file: str, ca_file: str) -> _Validity:
     try:
-        leaf, *issuers = x509.load_pem_x509_certificates(files.read(cert_file))
-        issuers += x509.load_pem_x509_certificates(files.read(ca_file))
+        leaf, *issuers = load_pem_certificates(files.read(cert_file))
+        issuers += load_pem_certificates(files.read(ca_file))
     except OSError, ValueError:
         return _UNLIMITED  # the port rejects such a file, with a message that names the field
     return _Validity(
@@ -58,7 +58,7 @@ def _read_validity(files: FileCopies, cert_file: str, ca_file: str) -> _Validity
 
 def _find_chain_end_s(certificate: x509.Certificate, candidates: Sequence[x509.Certificate]) -> float:
     """Return the end of the chain that lasts longest. A bundle may hold both a renewed CA and its predecessor."""
-    issuers = [candidate for candidate in candidates if issued_by(certificate, candidate)]
+    issuers = [candidate for candidate in candidates if has_signed(candidate, certificate)]
     others = [candidate for candidate in candidates if candidate not in issuers]
     issuers_end_s = max((_find_chain_end_s(issuer, others) for issuer in issuers), default=math.inf)
     return min(certificate.not_valid_after_utc.timestamp(), issuers_end_s)

@@ -5,13 +5,12 @@ import re
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from holdfast.common.certificates.x509_loading import has_signed, load_pem_certificates
 from holdfast.common.file_kinds import exists
 from holdfast.common.insecure import is_loopback
 from holdfast.proto.errors import HoldfastError
-from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import ELECTION_TIMEOUT_S_MAX, NODE_ID_PATTERN, NODE_ID_RULE, Address, format_address
 from holdfast.server.process import identity
 from holdfast.server.vault_config.listeners import Network, read_url
@@ -211,9 +210,9 @@ def _member(peer: _Peer) -> dict[str, str]:
 def _is_peer_certificate(cert_file: str, ca_file: str, node_id: str) -> bool:
     """Return whether a listener's certificate is issued to this node by the named CA, so that peers can verify it."""
     try:
-        chain = x509.load_pem_x509_certificates(Path(cert_file).read_bytes())
-        authorities = x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
+        chain = load_pem_certificates(Path(cert_file).read_bytes())
+        authorities = load_pem_certificates(Path(ca_file).read_bytes())
     except OSError, ValueError:  # the check before startup reports an unusable file
         return False
     names = [name.value for name in chain[0].subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    return names == [node_id] and (len(chain) > 1 or any(issued_by(chain[0], ca) for ca in authorities))
+    return names == [node_id] and (len(chain) > 1 or any(has_signed(ca, chain[0]) for ca in authorities))

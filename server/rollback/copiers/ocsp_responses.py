@@ -5,7 +5,7 @@ from collections import defaultdict
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509 import ocsp
 
-from holdfast.common.certificates.x509_loading import build_ocsp_request, load_der_certificate
+from holdfast.common.certificates.x509_loading import build_ocsp_request, load_der_certificate, load_ocsp_response
 from holdfast.engines.pki import records
 from holdfast.engines.pki.records import Certificate
 from holdfast.server.rollback.area import Area, for_each
@@ -70,6 +70,6 @@ async def _fetch_status(area: Area, certificate: bytes, issuer: bytes) -> ocsp.O
     try:
         request = build_ocsp_request(load_der_certificate(certificate), load_der_certificate(issuer), hashes.SHA256())
         response = await area.run.vault.query_ocsp(area.path, request.public_bytes(serialization.Encoding.DER))
-        return ocsp.load_der_ocsp_response(response).certificate_status
+        return load_ocsp_response(response).certificate_status
     except ValueError:
         return None

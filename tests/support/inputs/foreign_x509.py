@@ -13,7 +13,7 @@ KEY = ec.derive_private_key(0x5EED, ec.SECP256R1())
 KEY_PEM = KEY.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 _PUBLIC = KEY.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-_UTF8, _PRINTABLE, _T61, _IA5, _BMP = 0x0C, 0x13, 0x14, 0x16, 0x1E
+_UTF8, _NUMERIC, _PRINTABLE, _T61, _IA5, _BMP = 0x0C, 0x12, 0x13, 0x14, 0x16, 0x1E
 _TRUE = b"\x01\x01\xff"
 _FALSE = b"\x01\x01\x00"
 _ECDSA = object_identifier("1.2.840.10045.4.3.2")
@@ -57,6 +57,8 @@ class Encoder:
             latin_1=attribute(10, _T61, "Köln".encode("latin-1")),
             ampersand=attribute(10, _PRINTABLE, b"Black & White"),
             asterisk=attribute(10, _PRINTABLE, b"Five*"),
+            umlaut_in_ia5=attribute(10, _IA5, "Köln".encode()),
+            letters_in_numeric=attribute(10, _NUMERIC, b"Unit 7"),
             long_country=attribute(6, _PRINTABLE, b"Germany"),
             empty_text=attribute(10, _UTF8, b""),
         )
@@ -121,6 +123,10 @@ class Encoder:
                 b"",
                 explicit_minimum=extension(30, sequence(join(0xA0, subtree)), _TRUE),
                 unreadable_issuer_names=extension(18, b"raw bytes"),
+                no_names=extension(17, sequence()),
+                no_issuer_names=extension(18, sequence()),
+                no_policies=extension(32, sequence()),
+                no_critical_policies=extension(32, sequence(), _TRUE),
             ),
         )
         validity = sequence(

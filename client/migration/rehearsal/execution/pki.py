@@ -181,7 +181,7 @@ def _load_cas(pems: Sequence[str]) -> list[x509.Certificate]:
 
 
 def _load(pems: Sequence[str]) -> list[x509.Certificate]:
-    return [x509.load_pem_x509_certificate(pem.encode()) for pem in pems]
+    return [x509.load_pem_x509_certificate(pem.encode()) for pem in pems]  # noqa: TID251 - skips the others
 
 
 def _is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
