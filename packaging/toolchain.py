@@ -24,6 +24,8 @@ _ROOT = Path(__file__).resolve().parents[1]
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _SYSTEM_CA_FILES = (Path("/etc/ssl/certs/ca-certificates.crt"), Path("/etc/pki/tls/certs/ca-bundle.crt"))
 _DOWNLOAD_TIMEOUT_S = 180
+_CONDA_PIP = "pip==26.2.1=pyh145f28c_0[sha256=0f7021cfb3ff454c91a5e28e1f5060906a52c6d1cde3f879a7d03ac33c28b1c3]"
+"""micromamba adds pip to every Python, and would otherwise take the latest."""
 
 
 def install_uv(target: Path) -> None:
@@ -107,7 +109,7 @@ def _install_with_micromamba(prefix: Path, version: str) -> str:
     print(f"downloading Python {version} with micromamba into {prefix}", file=sys.stderr)
     pins = _ROOT / f"requirements/python-{architecture}.yaml"
     create = ["micromamba", "create", "-q", "-y", "--override-channels", "-c", "conda-forge", "--no-deps"]
-    if not _run(*create, "-p", prefix, "-f", pins, MAMBA_ADD_PIP_AS_PYTHON_DEPENDENCY="false"):  # pip is not pinned
+    if not _run(*create, "-p", prefix, "-f", pins, _CONDA_PIP):
         return ""
     # Its OpenSSL looks for CAs only in the prefix.
     if ca_file := next(filter(Path.exists, _SYSTEM_CA_FILES), None):
