@@ -233,7 +233,7 @@ async def fetch_next(
                 await unverified_crls.save(view, name, crl, previous)
                 LISTS.put(view, name, metadata)
                 return True
-            if is_authentic and not is_replay:
+            if not is_replay:
                 unverified_crls.delete(view, name)
         _put(view, name, crl, metadata)
         return True
