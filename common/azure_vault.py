@@ -58,8 +58,8 @@ class VaultState:
     domain: str
     approle_mount: str
     jwt_mount: str
-    has_feature_level: bool
-    """Whether the cluster's feature level allows managed mounts."""
+    has_feature_level: bool = True
+    """Always true. The CLI of 0.9.0 requires the field."""
     has_approle: bool = False
     has_parent_rules: bool = False
     rule_names: Sequence[str] = ()
@@ -84,7 +84,6 @@ class VaultState:
             domain=self.domain,
             approle_mount=self.approle_mount,
             jwt_mount=self.jwt_mount,
-            has_feature_level=self.has_feature_level,
         )
 
 

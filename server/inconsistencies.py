@@ -13,7 +13,7 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.inconsistencies import reports
-from holdfast.proto.errors import Conflict, Unavailable, Unimplemented
+from holdfast.proto.errors import Conflict, Unavailable
 from holdfast.server.members.forwarding import call_member
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import decode_message
@@ -111,9 +111,8 @@ class Inconsistencies(Collector):
             await self._serve("", payload)
             return True
         if leader_id := self._consensus.leader_id():
-            with suppress(Unimplemented):  # the leader runs a release up to 0.4.0
-                await call_member(self._calls, leader_id, _CALL, payload, timeout_s=_TIMEOUT_S)
-                return True
+            await call_member(self._calls, leader_id, _CALL, payload, timeout_s=_TIMEOUT_S)
+            return True
         return False
 
     async def _serve(self, _caller: str, payload: bytes) -> bytes:

@@ -86,7 +86,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True):
     preconditions: checked against the state after all earlier batches.
     request: set for a write that has a request id.
     replicated: changes from another cluster, applied before the puts and deletes.
-    ranges: preconditions on the names in folders. Only at feature level 3, because older releases would ignore them.
+    ranges: preconditions on the names in folders.
     """
 
     puts: tuple[Put, ...] = ()

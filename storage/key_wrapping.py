@@ -8,7 +8,7 @@ followed by the *wrapped keyring*, which is the same in all clusters that replic
     box       = nonce (12 bytes), AES-256-GCM ciphertext and tag
     associated data = "holdfast/keyring" or "holdfast/keyring/link", then everything before the ciphertext
 
-Formats 3 and 4 need feature level 2. A root key rotation creates a random wrapping key and encrypts it with HPKE to
+A root key rotation creates a random wrapping key and encrypts it with HPKE to
 each remaining secondary, whose key pair is derived from its own root key. The rotating cluster stores it in its link,
 together with its former root keys, so it can still open every keyring that it stored earlier.
 

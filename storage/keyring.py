@@ -42,8 +42,8 @@ _UNDER_ROOT_KEY = Wrapping()
 
 
 class _Keys(Redacted, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """The encoded keyring. Batch tokens of terms below `oldest_token_term` are invalid; that field is set only at
-    feature level 2, and omitted if 0.
+    """The encoded keyring. Batch tokens of terms below `oldest_token_term` are invalid; that field is omitted
+    if 0.
     """
 
     active: int
@@ -111,7 +111,7 @@ class Keyring:
     ) -> Keyring:
         """Return a copy with a new active term. Raise FailedPrecondition at TERMS_MAX terms.
 
-        revoke_batch_tokens: invalidate the batch tokens of all earlier terms; only at feature level 2.
+        revoke_batch_tokens: invalidate the batch tokens of all earlier terms.
         """
         keys = self._open()
         if len(keys.terms) >= TERMS_MAX:

@@ -11,7 +11,7 @@ from holdfast.storage.batch import Put, Record
 from holdfast.storage.keys import cluster_key
 
 KEY = cluster_key("restore-id")
-"""Releases up to 0.6.0 neither write nor read it."""
+"""Releases up to 0.6.0 did not write it."""
 
 _REVISION_BYTES = 8
 

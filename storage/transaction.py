@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage import compatibility, envelope, restore_id
+from holdfast.storage import envelope, restore_id
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import (
     MAX_BATCH_BYTES,
@@ -112,7 +112,7 @@ class Transaction:
         return self._listed
 
     def check_listings(self, *, checked: bool = True) -> None:
-        """Set whether later calls of `list`, `count`, `is_full` and `probe` become preconditions at feature level 3.
+        """Set whether later calls of `list`, `count`, `is_full` and `probe` become preconditions.
 
         The request path sets this for every write. Reads and background jobs start without it.
         """
@@ -178,7 +178,7 @@ class Transaction:
         """Return whether a committed record exists at a path. It is a precondition only if listings are."""
         key = self._key(path)
         record = await self._reader.get(key)
-        if await self._records_listings():
+        if self._checks_listings:
             self._listings.append(Precondition(key, 0 if record is None else record.revision))
         return record is not None
 
@@ -398,7 +398,7 @@ class Transaction:
                 page.append(name)
             if has_children:
                 page.append(name + "/")
-        await self._note_listing(parent, cursor, children, to_end=len(page) < limit)
+        self._note_listing(parent, cursor, children, to_end=len(page) < limit)
         return page
 
     async def is_full(self, path: str, limit: int) -> bool:
@@ -410,10 +410,10 @@ class Transaction:
             raise InvalidArgument(f"limit must be 1 to {LIST_LIMIT_MAX}", field="limit")
         parent = self._barrier.physical(path.removesuffix("/"))
         children = await self._reader.children(parent, b"", limit)
-        if len(children) < limit and await self._records_listings():
+        if len(children) < limit and self._checks_listings:
             self._listings.append(FewerNames(parent, limit))
         else:
-            await self._note_listing(parent, b"", children, to_end=False)
+            self._note_listing(parent, b"", children, to_end=False)
         return len(children) >= limit
 
     async def sorted_names(self, path: str) -> Sequence[str] | None:
@@ -423,7 +423,7 @@ class Transaction:
         precondition, which needs the encrypted names.
         """
         parent = self._barrier.physical(path.removesuffix("/"))
-        if self._cache is None or len(parent) == 1 or await self._records_listings():
+        if self._cache is None or len(parent) == 1 or self._checks_listings:
             return None
         self._listed = True
         return await self._cache.folders.names(self._reader, self._barrier, parent)
@@ -438,7 +438,7 @@ class Transaction:
         after = b""
         while True:
             page = await self._reader.children(parent, after, _COUNTED_AT_ONCE)
-            await self._note_listing(parent, after, page, to_end=not page)
+            self._note_listing(parent, after, page, to_end=not page)
             if not page:
                 return count
             count, after = count + len(page), page[-1][0]
@@ -563,22 +563,8 @@ class Transaction:
     def __repr__(self) -> str:
         return f"<Transaction reads={len(self._read)} writes={len(self._written)}>"
 
-    async def _records_listings(self) -> bool:
-        """Return whether a listing becomes a precondition.
-
-        If only the feature level prevents that, the level becomes one instead: once it is raised, other writes no
-        longer maintain the marker records that this write may rely on.
-        """
-        if not self._checks_listings:
-            return False
-        seal = await self._reader.get(SEAL_KEY)
-        if seal is None or compatibility.checks_listings(level_of(seal.value)):
-            return True
-        self._listings.append(Precondition(SEAL_KEY, seal.revision))
-        return False
-
-    async def _note_listing(self, parent: bytes, after: bytes, children: Sequence[Child], *, to_end: bool) -> None:
-        if await self._records_listings():
+    def _note_listing(self, parent: bytes, after: bytes, children: Sequence[Child], *, to_end: bool) -> None:
+        if self._checks_listings:
             self._listings.append(SameNames(parent, after, fingerprints(children), to_end))
         else:
             self._listed = True

@@ -25,18 +25,26 @@ from holdfast.proto.errors import FailedPrecondition
 REMOTE_NAME = "remote.holdfast"
 """The server name (SNI) with which nodes of another cluster select the TLS context that trusts their CAs."""
 
+PREVIOUS_RAFT_PROTOCOL = "holdfast-raft/2"
+"""The newest Raft protocol that the previous release offers. Earlier releases lack it, and so get no Raft session."""
+
 
 class Kind(enum.Enum):
     """The type of a session; the value is its ALPN protocol (RFC 7301).
 
-    Releases up to 0.8.0 offer only `holdfast-raft/1`, so they exchange no Raft message with this one.
     REMOTE carries calls from other clusters, and JOIN carries calls from nodes that ask to become members.
     """
 
-    RAFT = "holdfast-raft/2"
+    RAFT = "holdfast-raft/3"
+    """The same as the previous protocol. Each release has its own name, so that the next one can fence older nodes."""
     CALL = "holdfast-call/1"
     REMOTE = "holdfast-remote/1"
     JOIN = "holdfast-join/1"
+
+    @property
+    def protocols(self) -> list[str]:
+        """The ALPN protocols for a session of this kind, the preferred one first."""
+        return [self.value, PREVIOUS_RAFT_PROTOCOL] if self is Kind.RAFT else [self.value]
 
     @property
     def server_name(self) -> str:
@@ -100,7 +108,7 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "", files: File
     server = _context(ssl.PROTOCOL_TLS_SERVER, tls, files)
     server.num_tickets = 0  # a resumed session could outlive its certificate
     members = (Kind.RAFT, Kind.CALL, Kind.JOIN)
-    server.set_alpn_protocols([kind.value for kind in members])
+    server.set_alpn_protocols([protocol for kind in members for protocol in kind.protocols])
     remote = _context(ssl.PROTOCOL_TLS_SERVER, tls, files, authorities) if authorities else None
     if remote is not None:
         remote.set_alpn_protocols([Kind.REMOTE.value])
@@ -115,7 +123,7 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "", files: File
     server.sni_callback = choose
     clients = {kind: _context(ssl.PROTOCOL_TLS_CLIENT, tls, files) for kind in members}
     for kind, context in clients.items():
-        context.set_alpn_protocols([kind.value])
+        context.set_alpn_protocols(kind.protocols)
     anchors = fingerprints(certificates(files.read(tls.ca_file)))
     return Contexts(server, clients, own.not_valid_after_utc.timestamp(), anchors)
 
@@ -165,7 +173,7 @@ def identity(transport: asyncio.Transport) -> tuple[str, Kind | None]:
     certificate: dict[str, Any] = transport.get_extra_info("peercert") or {}
     names = [value for part in certificate.get("subject", ()) for key, value in part if key == "commonName"]
     chosen = transport.get_extra_info("ssl_object").selected_alpn_protocol()
-    kind = next((kind for kind in Kind if chosen == kind.value), None)
+    kind = next((kind for kind in Kind if chosen in kind.protocols), None)
     return (names[0] if len(names) == 1 else ""), kind
 
 

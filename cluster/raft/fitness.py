@@ -21,8 +21,6 @@ class Impairment(enum.IntEnum):
     CLOCK_SKEWED = 2
     DISK_LOW = 4
     AUDIT_FAILED = 8
-    INELIGIBLE = 16
-    """A node of a release up to 0.7.0 is sealed, is restoring or has a wrong clock. It does not say which."""
     RESTORING = 32
     """The node waits for the snapshot file of a restore."""
     SEALED = 64

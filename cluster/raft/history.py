@@ -21,7 +21,7 @@ class History(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """What a node knows about the ID of its cluster's history."""
 
     id: bytes = b""
-    """Random; empty in a new log, and in an upgraded cluster below feature level 4."""
+    """Random; empty in a new log, and in the log of a release before 0.5.0."""
     index: int = 0
     """The index of the no-op whose payload is the ID."""
     committed: bool = False

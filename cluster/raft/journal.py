@@ -269,7 +269,7 @@ class Journal(LogEntries, JournalInterface):
     def _evict(self, index: int) -> None:
         self._set(_key(index), None)
 
-    # What the node has learned about its own data. Releases up to 0.8.0 ignore these keys.
+    # What the node has learned about its own data.
 
     def note_commit(self, commit: int) -> None:
         """Record the membership at the commit index, which the state forgets in a power loss. Durable with the next

@@ -90,7 +90,7 @@ class LineageGuard:
         if verdict is PeerDecision.FOUNDED:
             self._journal.note_founded()
         elif verdict is PeerDecision.REJECT:
-            self.note_recovery(Recovery(lineage=lineage, age_ms=0))  # releases up to 0.8.0 send no greeting
+            self.note_recovery(Recovery(lineage=lineage, age_ms=0))
             self._note_peer(peer)
         return verdict
 

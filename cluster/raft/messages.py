@@ -114,7 +114,7 @@ class Append(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=5):
         vote until it has them again.
     far: the members that are far from the leader.
     slow_sync_ms: how long the leader's syncs take if its disk is slow, otherwise 0.
-    memberships: while the leader is probing, those in its log. None from releases up to 0.8.0.
+    memberships: while the leader is probing, those in its log.
     """
 
     term: Count
@@ -162,13 +162,11 @@ class AppendReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, ta
     accepted: the log matches the leader's up to `index`. Otherwise `rejected` is the index that did not match, and
         `index` is the next index that the leader should try.
     state: the sender's state digest at a sampled index.
-    votes_held_ms: how long the sender withholds its vote after receiving the Append, and after a restart; 0 from a
-        version that makes no such promise.
+    votes_held_ms: how long the sender withholds its vote after receiving the Append, and after a restart.
     owes: the `acknowledged_before_loss` index that the sender has recorded, while it does not vote for that reason.
     low_on_disk: the sender's free disk space is below its reserve.
     report: sent only to a leader whose disk is slow, by a node that has no worse impairment.
-    eligible: the sender can serve requests. Release 0.7.0 also clears it while its clock is wrong.
-    fitness: None from releases up to 0.7.0.
+    eligible: the sender can serve requests.
     """
 
     term: Count
@@ -182,7 +180,7 @@ class AppendReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, ta
     owes: Count = 0
     low_on_disk: bool = False
     report: SuccessorReport | None = None
-    fitness: FitnessReport | None = None
+    fitness: FitnessReport = FitnessReport()
 
 
 class Commit(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=7, gc=False):
@@ -204,8 +202,7 @@ class ReadIndex(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=
 
     question: the request id.
     round: the leader must confirm with a quorum even under a lease, so that the response proves quorum contact.
-    is_challenge: any member is asked for a `LogReport` instead. Releases up to 0.6.0 ignore this field, whereas a new
-        message type would make them close the session.
+    is_challenge: any member is asked for a `LogReport` instead.
     """
 
     term: Count

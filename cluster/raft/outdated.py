@@ -8,7 +8,7 @@ import structlog
 from holdfast.cluster.raft.consensus import Outdated
 from holdfast.cluster.raft.journal import Journal, OutdatedRecord
 from holdfast.cluster.raft.membership_report import MembershipReport, is_newer
-from holdfast.cluster.raft.messages import Append, Greeting
+from holdfast.cluster.raft.messages import Greeting
 from holdfast.cluster.raft.recent_peers import RecentPeers
 
 _PAGE = "docs/operations/damaged-node.md#a-node-that-returns-from-an-older-image"
@@ -203,23 +203,16 @@ class OutdatedGuard:
         else:
             self.peers.discard(peer)
 
-    def ignores_leader(self, peer: str, message: Append) -> bool:
+    def ignores_leader(self, peer: str, leader: MembershipReport) -> bool:
         """Return whether to drop a probe. No rightly elected leader lacks a committed membership."""
-        own, leader = self.report(), message.memberships
-        if leader is None:
-            # Releases up to 0.8.0 send no report. A leader never probes below what this node committed without it.
-            is_older = any(0 < max(message.prev_index, message.commit) < mark.index for mark in own.committed[-1:])
-        elif len(leader.configuration.lineage) > len(self._lineage):
+        own = self.report()
+        if len(leader.configuration.lineage) > len(self._lineage):
             return self._journal.log_complete  # a recovery has excluded this node, which can only rejoin empty
-        elif is_newer(leader, own, self_id=self._self_id):
-            is_older = False
-        else:
-            is_older = leader.lacks_committed(own)
-        if is_older:
+        if not is_newer(leader, own, self_id=self._self_id) and leader.lacks_committed(own):
             self._note_peer(peer)
             return True
         self.peers.discard(peer)
-        return leader is not None and self._doubts(leader, own)
+        return self._doubts(leader, own)
 
     def _doubts(self, leader: MembershipReport, own: MembershipReport) -> bool:
         """Return whether this node knows better than a leader that may well have its committed membership."""

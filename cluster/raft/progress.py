@@ -41,9 +41,9 @@ class Progress:
     low_on_disk: bool = False
     """The follower reported that its disk is nearly full."""
     report: SuccessorReport | None = None
-    """From its latest response. None while the leader's disk is fast, and from releases that do not report."""
-    fitness: FitnessReport | None = None
-    """From its latest response. None before the first, and from releases that do not report."""
+    """From its latest response. None while the leader's disk is fast."""
+    fitness: FitnessReport = field(default_factory=FitnessReport)
+    """From its latest response."""
     can_audit: bool | None = None
     """The result of the latest test of its audit devices; None unless this leader is impaired and had them tested."""
     round_trip: RoundTrip = field(default_factory=RoundTrip)
@@ -78,12 +78,7 @@ class Progress:
     def impairments(self) -> int:
         """Why the follower should not lead, as far as this leader knows."""
         tested = Impairment.AUDIT_FAILED if self.can_audit is False else 0
-        if self.fitness is not None:
-            return self.fitness.current | tested
-        is_ineligible = self.round > 0 and not self.eligible
-        return (
-            tested | (Impairment.INELIGIBLE if is_ineligible else 0) | (Impairment.DISK_LOW if self.low_on_disk else 0)
-        )
+        return self.fitness.current | tested
 
     @property
     def has_acknowledged_entries(self) -> bool:

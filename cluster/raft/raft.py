@@ -83,7 +83,6 @@ from holdfast.cluster.raft.vote_rules import (
 )
 from holdfast.cluster.raft.waking import Waking
 from holdfast.proto.errors import Conflict, Corruption, Diverged, Fatal, HoldfastError, NoLeader, StorageFailed
-from holdfast.storage.compatibility import compares_histories
 from holdfast.storage.feature_level import SEAL_KEY
 from holdfast.storage.home import Reception, StateHome
 
@@ -626,10 +625,9 @@ class Raft(Chassis):
 
     def _admits_membership(self, node_id: str, history: History, message: Message) -> bool:
         """Compare a leader's memberships before its term is adopted. Return whether to process the message."""
-        if type(message) is Append and message.contacts and self.history_guard.shares_history(history):
-            if message.memberships is not None:
-                self._compare_memberships(node_id, message.memberships)
-            if message.term >= self.term and self.outdated.ignores_leader(node_id, message):
+        if type(message) is Append and message.memberships is not None and self.history_guard.shares_history(history):
+            self._compare_memberships(node_id, message.memberships)
+            if message.term >= self.term and self.outdated.ignores_leader(node_id, message.memberships):
                 return False
         if type(message) is SnapshotOffer and self.outdated.state is Outdated.UNVERIFIED:
             if node_id == self.leader_id:
@@ -1199,7 +1197,7 @@ class Raft(Chassis):
 
     def _successor_report(self) -> SuccessorReport | None:
         if self.fitness.current > Impairment.DISK_SLOW:
-            return None  # a slow leader of an earlier release would choose this node, which would hand back
+            return None
         connected = tuple(filter(self.is_connected, self._other_voters()))
         return SuccessorReport(sync_ms=round(self.disk.sync_s(self._clock()) * 1000), connected=connected)
 
@@ -1471,10 +1469,10 @@ class Raft(Chassis):
         return not history.committed and history.since_founding
 
     def _assign_history(self, leadership: Leadership) -> None:
-        """Append a history ID in an upgraded cluster, once its feature level shows that every member supports it."""
+        """Append a history ID in an initialized cluster that has none, because a release before 0.5.0 founded it."""
         if self.log.history.id or not self.ready or leadership.transferring:
             return
-        if self.machine.get(SEAL_KEY) is not None and compares_histories(self.machine.feature_level):
+        if self.machine.get(SEAL_KEY) is not None:
             self._append_own(leadership, Kind.NOOP, self._rng.randbytes(ID_BYTES))
 
     def _removed(self) -> bool:

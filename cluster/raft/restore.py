@@ -48,8 +48,7 @@ class Restoration(msgspec.Struct, frozen=True, array_like=True):
     sha256: the digest of the snapshot file.
     replace_keys: whether the seal configuration and the keyring come from the file; otherwise the current ones remain.
     preconditions: as in a batch; if one fails, nothing is restored.
-    overrides: records with plaintext names that replace the file's. They need FORMAT_WITH_OVERRIDES and feature
-        level 2, because releases up to 0.2.0 cannot apply them.
+    overrides: records with plaintext names that replace the file's. They need FORMAT_WITH_OVERRIDES.
     """
 
     sha256: Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]

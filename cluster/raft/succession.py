@@ -99,12 +99,10 @@ class Succession:
         return reason if now_s < self._attempt_s + self._timing.transfer_retry_s else None
 
     def _request_audit_tests(self, leadership: Leadership, now_s: float, current: int) -> None:
-        if now_s < leadership.audit_test_due_s:
+        if now_s < leadership.audit_test_due_s or not current & Impairment.AUDIT_FAILED:
             return
         members = {node_id: leadership.progress[node_id] for node_id in leadership.successors()}
-        tested = [name for name, progress in members.items() if progress.eligible and _needs_test(progress, current)]
-        if not (tested or current & Impairment.AUDIT_FAILED):
-            return
+        tested = [name for name, progress in members.items() if progress.eligible]
         due_s = leadership.audit_test_due_s = now_s + self._timing.transfer_retry_s
 
         def record(results: Mapping[str, bool]) -> None:
@@ -121,12 +119,9 @@ class Succession:
             return None
         if own & CANNOT_SERVE:
             return list_impairments(own)[0]
-        if _needs_test(progress, own) and not progress.can_audit:
+        if own & Impairment.AUDIT_FAILED and not progress.can_audit:
             return None
-        if progress.fitness is None and progress.impairments:
-            return None  # an earlier release would pass the leadership on by its own rules, possibly back
-        recent = 0 if progress.fitness is None else progress.fitness.recent
-        theirs = (progress.impairments | recent) & ~Impairment.DISK_SLOW
+        theirs = (progress.impairments | progress.fitness.recent) & ~Impairment.DISK_SLOW
         ours = own & ~Impairment.DISK_SLOW
         if theirs < ours:
             return list_impairments(ours & ~theirs)[0]
@@ -158,8 +153,3 @@ class Succession:
         return now_s >= self._slow_transfer_due_s and is_majority(
             len(reached), len(self._journal.configurations.voters)
         )
-
-
-def _needs_test(progress: Progress, own: int) -> bool:
-    """Return whether a member must pass an audit test: this leader cannot audit, or the member reports no fitness."""
-    return bool(own & Impairment.AUDIT_FAILED) or progress.fitness is None

@@ -7,7 +7,7 @@ A journal record is written in the batch that deletes. It is one of the cluster'
     key   = "deleted/own" or "deleted/received", then one segment: log index (8 bytes) and a hash of the value (8 bytes)
     value = msgpack of a list of Deletion
 
-From feature level 7, "created/own" lists in the same form the shared records that did not exist before a revision. A
+"created/own" lists in the same form the shared records that did not exist before a revision. A
 promoted cluster that lacks such a record cannot have deleted it, unless a deletion precedes the entry. An entry
 may be missing, but is never wrong.
 """
@@ -28,7 +28,6 @@ from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
 from holdfast.storage.decoding import decode_vital
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keys import KeyClass, cluster_key, frame, successor
 
 RECORDS_MAX = 200_000
@@ -179,9 +178,6 @@ class DeletionJournal:
         if not written or [one for one in batch.preconditions if one.revision and one.key in written]:
             return []
         state = self._raft.state
-        seal = state.get(SEAL_KEY)
-        if seal is None or level_of(seal.value) < FeatureLevel.V0_8:  # an older leader would never prune them
-            return []
         # An earlier batch may be about to create the record, so the entry has the next revision instead of its own.
         return [Deletion(key, state.last_revision + 1) for key in sorted(written) if state.stored(key) is None]
 

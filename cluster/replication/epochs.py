@@ -4,7 +4,6 @@ import enum
 from collections.abc import Callable, Collection, Sequence
 
 import msgspec
-from msgspec.structs import replace
 
 from holdfast.cluster.replication.records import Divergence, Epoch, Mode, Promotion
 from holdfast.storage.keys import KeyClass
@@ -111,15 +110,3 @@ def with_divergence(fork: Fork | None, divergence: Divergence, theirs: Sequence[
 def are_related(ours: Sequence[Epoch], their_ids: Collection[str]) -> bool:
     """Return whether two clusters have an epoch in common."""
     return any(epoch.id in their_ids for epoch in ours)
-
-
-def for_announcement(epochs: Sequence[Epoch]) -> tuple[Epoch, ...]:
-    """Return the history of promotions in the form that a promoted cluster sends to its former primary.
-
-    The former primary saves the data that the promoted cluster lacks. Release 0.2.0 saves only what was written after
-    `Epoch.after`, and ignores data that a paths filter excluded. `after` is therefore 0 up to the last promotion of a
-    filtered secondary, so that 0.2.0 saves everything.
-    """
-    with_gaps = [index for index, epoch in enumerate(epochs) if epoch.promotion is not None and epoch.promotion.gaps]
-    last = max(with_gaps, default=-1)
-    return tuple(replace(epoch, after=0) if index <= last else epoch for index, epoch in enumerate(epochs))

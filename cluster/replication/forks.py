@@ -3,10 +3,8 @@
 The secondary checks before each copy, and stores the stop in its bookmark, because the primary's log soon grows past
 the fork. It then reports no position and ignores the primary's settings. A node that may only be lagging is waited for.
 
-Release 0.3.0 ignores timelines, so they need no feature level beyond 2, at which a forced restore can carry one.
-Without them, a secondary still stops if the leader's log is shorter than its position, or if the primary's restore
-precedes it. The marker of a restore into a new cluster also changes the `lineage` that the primary sends, which stops a
-0.3.0 secondary.
+Data from release 0.3.0 has no timeline. A secondary then still stops if the leader's log is shorter than its position,
+or if the primary's restore precedes it.
 """
 
 from holdfast.cluster.raft.state_machine import StateMachine

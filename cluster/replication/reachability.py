@@ -26,7 +26,7 @@ from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.state_writer import ReplicationStateWriter, reevaluated
 from holdfast.cluster.runtime import Runtime
-from holdfast.proto.errors import FailedPrecondition, Unimplemented
+from holdfast.proto.errors import FailedPrecondition
 
 IDENTIFY, CALL_BACK, MOVED = "replication.identify", "replication.call_back", "replication.moved"
 
@@ -163,9 +163,8 @@ class Reachability(ReplicationStateWriter):
         for node in sorted(remote.nodes, key=lambda node: node != streaming):
             try:
                 return (await remote.send_to_node(node, CALL_BACK, request, CalledBack, timeout_s=CHECK_S)).unreachable
-            except PrimaryError as trouble:
-                if isinstance(trouble.error, Unimplemented):  # its release cannot call back
-                    return {}
+            except PrimaryError:
+                continue
         return None
 
     async def _on_call_back(self, caller: str, payload: bytes) -> bytes:
@@ -194,8 +193,8 @@ class Reachability(ReplicationStateWriter):
         async with self._connect(target) as remote:
             try:
                 found = await remote.send_to_node(node_id, IDENTIFY, wire.Accepted(), Site, timeout_s=DIAL_S)
-            except PrimaryError as trouble:
-                return target if isinstance(trouble.error, Unimplemented) else None  # a node of an earlier release
+            except PrimaryError:
+                return None
         return found if any(site.cluster_id == found.cluster_id for site in expected) else None
 
     async def _on_identify(self, _caller: str, _payload: bytes) -> bytes:

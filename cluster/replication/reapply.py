@@ -14,7 +14,7 @@ from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.remote_primary import PrimaryError
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
-from holdfast.proto.errors import FailedPrecondition, NoLeader, NotLeader, OutcomeUnknown, Unavailable, Unimplemented
+from holdfast.proto.errors import FailedPrecondition, NoLeader, NotLeader, OutcomeUnknown, Unavailable
 from holdfast.storage.batch import Batch
 
 CALL = "replication.reapply"
@@ -84,8 +84,6 @@ class Reapplier:
                 try:
                     proposed = await primary.send_to_node(node, CALL, request, wire.Proposed, timeout_s=2 * COMMIT_S)
                 except PrimaryError as trouble:
-                    if isinstance(trouble.error, Unimplemented):
-                        raise FailedPrecondition("the primary runs an older version: upgrade it first") from None
                     if isinstance(trouble.error, OutcomeUnknown):
                         raise trouble.error from None
                     if trouble.may_have_arrived and not isinstance(trouble.error, NotLeader | NoLeader):

@@ -49,7 +49,7 @@ class Mode(enum.Enum):
 class Promotion(msgspec.Struct, frozen=True, array_like=True):
     """The data that a secondary had when it was promoted.
 
-    after: the last revision of the old primary that it had. Unlike `Epoch.after`, it is never lowered for 0.2.0.
+    after: the last revision of the old primary that it had. `Epoch.after` may be lower, up to release 0.9.0.
     at_ms: the time of the promotion, in Unix milliseconds.
     synced_ms: when the cluster was last known to be up to date; `at_ms` if that is unknown.
     gaps: key prefixes that it lacked at every revision, because a paths filter may have excluded them.
@@ -123,7 +123,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     nodes: cluster addresses by node ID.
     public_key: the key that the keyring's wrapping key is encrypted to after a root key rotation; empty until the
         cluster has stored it.
-    region: its `aws.region`. It is only displayed, so older releases may drop it.
+    region: its `aws.region`. It is only displayed.
     """
 
     cluster_id: str

@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.replication import Replication
-from holdfast.storage import compatibility
 
 
 class RemovedMounts:
@@ -31,11 +30,9 @@ class RemovedMounts:
 
     def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
         """On the primary: return whether a secondary may still have leases of mounts that were removed at or before a
-        revision. At feature level 1 nothing waits, because a secondary that runs 0.2.0 never reports."""
+        revision."""
         replication_state = self._replication.state_tracker.current
-        if replication_state is None or not compatibility.reports_removed_mounts(
-            self._replication.receiver.state.feature_level
-        ):
+        if replication_state is None:
             return False
         for secondary in replication_state.secondaries:
             if secondary.mode is not Mode.PERFORMANCE:

@@ -16,7 +16,7 @@ from holdfast.cluster.peer.tls import fingerprints
 from holdfast.cluster.raft.admission import check_ranges
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Outcome
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import epochs, reapply, timelines, wire
+from holdfast.cluster.replication import reapply, timelines, wire
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
@@ -411,7 +411,7 @@ class Replication:
 
     async def _send_announcement(self, replication_state: ReplicationState, target: Secondary) -> bool:
         name, pending = target.id, target.id in replication_state.announce_to
-        history = epochs.for_announcement(replication_state.epochs)
+        history = replication_state.epochs
         timeline, siblings = timelines.own(self._raft.state), replication_state.siblings_of(name)
         message: wire.Supersede | wire.StepDown
         if target.demote_only:

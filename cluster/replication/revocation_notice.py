@@ -24,7 +24,7 @@ from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Site
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
-from holdfast.proto.errors import Conflict, FailedPrecondition, Unimplemented
+from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.decoding import decode_after_format, encode_after_format
 
@@ -116,7 +116,7 @@ class RevocationNotices:
             try:
                 await remote.send_to_node(node, CALL, notice, wire.Accepted, timeout_s=TIMEOUT_S)
             except PrimaryError as trouble:
-                return trouble.rejected or isinstance(trouble.error, Unimplemented)
+                return trouble.rejected
             return True
 
         try:

@@ -2,7 +2,6 @@
 
 A performance secondary that is activated again as a DR secondary leaves its own DR secondaries behind. Those that it
 has not revoked stay named (`Secondary.former_downstream`) until it is revoked itself. They receive no data and no keys.
-Release 0.3.0 drops the list, and then rejects them.
 """
 
 import hashlib
@@ -25,7 +24,6 @@ from holdfast.cluster.replication.records import (
 )
 from holdfast.cluster.replication.state_writer import ReplicationStateWriter, reevaluated
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
-from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch
 
 SECRET_BYTES = 32
@@ -211,8 +209,7 @@ class Secondaries(ReplicationStateWriter):
         }
         if not duplicates:
             return
-        was_primary = any(entry.is_former_primary for entry in duplicates.values())
-        if was_primary and compatibility.keeps_former_ids(self._raft.state.feature_level):
+        if any(entry.is_former_primary for entry in duplicates.values()):
             secondary = replace(secondary, former_id=former_primary_id(secondary.site))
         remaining = (entry for entry in replication_state.secondaries if entry.id not in duplicates)
         await self._store(

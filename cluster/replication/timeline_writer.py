@@ -5,7 +5,6 @@ from holdfast.cluster.replication import timelines
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Segment, Timeline
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
-from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch, Precondition
 
 COMMIT_S = 10.0
@@ -53,7 +52,7 @@ class TimelineWriter:
         """Store a new segment if this node leads a primary and has none yet. Return the time until the next step."""
         self.note_start()
         state = self._raft.state
-        if self._began is None or self.current_id or not compatibility.stores_timelines(state.feature_level):
+        if self._began is None or self.current_id:
             return IDLE_S
         segment = Segment(self._runtime.random_bytes(8).hex(), self._start, term=self._began[0], ahead=state.ahead)
         timeline = (*timelines.closed(self.timeline, self._start - 1), segment)

@@ -51,7 +51,7 @@ from holdfast.proto.errors import (
     Sealed,
     Unavailable,
 )
-from holdfast.storage import compatibility, restore_id
+from holdfast.storage import restore_id
 from holdfast.storage.batch import Batch, Put, Replicated
 
 EPOCH_REVISIONS = 2**32
@@ -412,14 +412,12 @@ class Transitions(Secondaries):
         When a performance secondary is promoted, the DR secondaries stay with the old primary. A former primary among
         them may have missed that cluster's promotion, and would keep serving if that cluster is lost.
 
-        From feature level 3, it is listed as `demote_only` and sent `StepDown`, until it acknowledges or a secondary
+        It is listed as `demote_only` and sent `StepDown`, until it acknowledges or a secondary
         reports that it replicates there. Its own primary can still supersede it; if that one is lost, `update-primary`
         retains its changes. It is not superseded from here: as a DR secondary it would lose its tokens and leases, as a
         performance secondary it would serve revoked ones, and either would take it from a primary that may be running.
         """
         siblings = [entry for entry in part.siblings if part.mode is Mode.DR or entry.mode is part.mode]
-        if not compatibility.knows_demote_only(self._raft.state.feature_level):
-            return siblings
         former = (entry for entry in part.siblings if entry not in siblings and entry.is_former_primary)
         return [*siblings, *(replace(entry, mode=part.mode, demote_only=True) for entry in former)]
 
@@ -431,12 +429,8 @@ class Transitions(Secondaries):
         return replication_state, part
 
     def _with_fence(self, primary: ReplicationState, stop_writes_after_s: int) -> ReplicationState:
-        """Return a new primary's replication state with the old primary's `stop-writes-after` limit.
-
-        Below feature level 2 the limit is not carried over. A node that runs release 0.2.0 could then become the
-        leader, and it would reject all writes until a secondary replicates from the new primary.
-        """
-        if not stop_writes_after_s or not compatibility.inherits_write_fence(self._raft.state.feature_level):
+        """Return a new primary's replication state with the old primary's `stop-writes-after` limit."""
+        if not stop_writes_after_s:
             return primary
         return replace(primary, stop_writes_after_s=stop_writes_after_s, awaiting_secondary=True)
 

@@ -3,8 +3,7 @@ mounts and namespaces that a filter excluded. A cluster retains it before it fol
 operator can list and re-apply it. Records are retained as ciphertext, with the keyring that decrypts them.
 
 The excluded mounts and namespaces are the promoted cluster's gaps. If the gaps are unknown (0.2.0 was promoted, or a
-sealed leader finished the promotion), all shared data is retained. A promoted cluster with gaps announces `after = 0`,
-so that 0.2.0 also retains everything.
+sealed leader finished the promotion), all shared data is retained.
 
 Retained data is never replaced. Each retention is identified by its epoch, its fork and a digest of its data, so a
 repetition after a crash adds nothing, and a cluster that meets the same fork again with other data keeps both.

@@ -5,8 +5,7 @@ position is the revision of the shared data, with a tag for its history in the u
 position from another history, such as another cluster's or one from before a promotion, is told to resynchronize.
 
 A secondary's watches resume from its bookmark's revision. The tag is a 21-bit hash of the cluster, epoch, filter and
-last restore. A 0.2.0 node sees a tagged position as in the future, and also asks for a resynchronization. A heartbeat
-vouches for this cluster's state, as a read does, and not for the primary's.
+last restore. A heartbeat vouches for this cluster's state, as a read does, and not for the primary's.
 """
 
 import hashlib

@@ -4,16 +4,15 @@ import msgspec
 
 from holdfast.cluster.seal.usage import BLOCK
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage import compatibility, envelope
+from holdfast.storage import envelope
 from holdfast.storage.decoding import decode_after_format, encode_after_format
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 PATH = "cluster/keys/policy"
 """The storage path of the key rotation policy at feature level 1. It is not replicated."""
 
 SHARED_PATH = "shared/core/key-policy"
-"""The replicated storage path of the key rotation policy from feature level 2 on, which survives a failover."""
+"""The replicated storage path of the key rotation policy, which survives a failover."""
 
 INTERVAL_S_MIN = 3600
 ENCRYPTIONS_MIN = 4 * BLOCK
@@ -40,7 +39,7 @@ class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     rate: int = 500
     keep_terms: int = 10
     disabled: bool | msgspec.UnsetType = msgspec.UNSET
-    """Suspends `interval_s` and `max_encryptions`. Stored only if true, because earlier releases reject the field."""
+    """Suspends `interval_s` and `max_encryptions`. Stored only if true."""
 
     @property
     def effective_interval_s(self) -> int:
@@ -68,21 +67,14 @@ async def store(transaction: Transaction, policy: KeyPolicy) -> None:
     if policy.interval_s and not INTERVAL_S_MIN <= policy.interval_s < 2**40:
         raise InvalidArgument("interval must be at least one hour, or 0 to disable rotation by age", field="interval")
     _check(policy.max_encryptions, ENCRYPTIONS_MIN, VAULT_ENCRYPTIONS_MAX, "max_encryptions")
-    if policy.max_encryptions > envelope.ENCRYPTIONS_PER_TERM_MAX:  # earlier releases would apply it
-        (await transaction.feature_level()).require(FeatureLevel.V0_4, "a limit of over 2^31 encryptions")
-    if policy.disabled:
-        (await transaction.feature_level()).require(FeatureLevel.V0_4, "disabling automatic key rotation")
     _check(policy.rate, 1, RATE_MAX, "rate")
     _check(policy.keep_terms, 1, KEEP_TERMS_MAX, "keep_terms")
-    shared = compatibility.replicates_key_policy(await transaction.feature_level())
-    transaction.put(SHARED_PATH if shared else PATH, encode_after_format(policy))
+    transaction.put(SHARED_PATH, encode_after_format(policy))
 
 
 async def migrate(transaction: Transaction) -> None:
-    """Move a policy that was stored at feature level 1 to the replicated path, if the level allows it."""
-    if await transaction.get(PATH) is not None and compatibility.replicates_key_policy(
-        await transaction.feature_level()
-    ):
+    """Move a policy that was stored at feature level 1 to the replicated path."""
+    if await transaction.get(PATH) is not None:
         await store(transaction, await load(transaction))
         transaction.delete(PATH)
 

@@ -23,12 +23,10 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.cluster.seal.usage import load_replication_state
-from holdfast.storage import compatibility, envelope
+from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record
 from holdfast.storage.decoding import decode_after_format, encode_after_format
-from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass
 from holdfast.storage.transaction import Transaction
 
@@ -174,7 +172,7 @@ class Reencryption:
             return
         barrier = self._seal.barrier
         unused = [term for term in barrier.keyring.terms[: -policy.keep_terms] if term < at.target]
-        if not unused or await self._secondaries_may_lose_keys():
+        if not unused:
             return
         key = barrier.physical(PATH)
         record = await self._consensus.get(key)
@@ -185,13 +183,6 @@ class Reencryption:
         await rotation.drop_terms(
             self._consensus, self._seal, unused, random_bytes=self._runtime.random_bytes, guard=guard
         )
-
-    async def _secondaries_may_lose_keys(self) -> bool:
-        """Return whether a secondary may run release 0.2.0, which does not retain the keys that its records need."""
-        replication_state, seal = await load_replication_state(self._consensus), await self._consensus.get(SEAL_KEY)
-        if replication_state is None or not replication_state.secondaries or seal is None:
-            return False
-        return not compatibility.retains_needed_keys(level_of(seal.value))
 
 
 def _uses_older_term(target: int, key: bytes, record: Record) -> bool:

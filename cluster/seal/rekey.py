@@ -42,7 +42,6 @@ from holdfast.proto import unseal_keys
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, OutcomeUnknown, Unavailable
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.decoding import encode_after_format
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import KEY_BYTES
 
 PATH = "cluster/ceremony/rekey"
@@ -71,7 +70,7 @@ class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pending: the encoded seal configuration that awaits verification; empty until the new shares are generated.
     verification_nonce: identifies the verification round; empty until then.
     replaces: the id of the share set that authorized the new shares; empty until then.
-    rotate_root_key: whether the new shares are for a new root key; set only at feature level 2, and omitted otherwise.
+    rotate_root_key: whether the new shares are for a new root key.
     """
 
     nonce: str
@@ -84,7 +83,7 @@ class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     replaces: str = ""
     rotate_root_key: bool = False
     backup: bool = False
-    """Whether the new shares are stored. Like the next fields, it is set only at feature level 3."""
+    """Whether the new shares are stored."""
     pending_backup: ShareBackup | None = None
     protected_until_ms: int = 0
 
@@ -193,8 +192,6 @@ class Rekey:
                 raise already_in_progress(_WHAT, view.record.nonce)
             if rotate_root_key:
                 await self._rotation().check()
-            if backup or protected:
-                view.feature_level.require(FeatureLevel.V0_4, "a backup of key shares")
             record = RekeyRecord(
                 nonce=self._nonce(),
                 shares=shares,
@@ -294,7 +291,6 @@ class Rekey:
         """Store the backup's keys for `sys/init/keys`. Raises FailedPrecondition if there is no current backup."""
         async with self._lock:
             view = await self._store.open()
-            view.feature_level.require(FeatureLevel.V0_6, "Storing the unseal keys")
             backup = await self.backup()
             if backup is None:
                 raise FailedPrecondition(f"there are no encrypted keys to store: run `{_BEGIN} -pgp-keys=... -backup`")

@@ -17,11 +17,10 @@ from holdfast.cluster.seal import retained_keyrings
 from holdfast.cluster.seal.key_sender import UnsealResult
 from holdfast.cluster.seal.providers import records
 from holdfast.cluster.seal.providers.wraps import Renewal, require_renewable
-from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY
+from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import Corruption, FailedPrecondition
 from holdfast.storage.batch import Batch, Precondition, Put
-from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.key_wrapping import public_key
 from holdfast.storage.keyring import Keyring
 
@@ -122,8 +121,7 @@ class RootRotation:
 
     async def _recipients(self) -> tuple[list[bytes], Precondition]:
         """Return the public keys of all secondaries, and the precondition that there are no others."""
-        seal, record = await self._consensus.get(SEAL_KEY), await self._consensus.get(REPLICATION_STATE_KEY)
-        level_of(None if seal is None else seal.value).require(FeatureLevel.V0_3, "Rotating the root key")
+        record = await self._consensus.get(REPLICATION_STATE_KEY)
         if record is None:
             return [], Precondition(REPLICATION_STATE_KEY, 0)
         replication_state = decode(record.value, ReplicationState)

@@ -14,9 +14,7 @@ from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import Conflict
-from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch, Precondition, Put
-from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import cluster_key
 
@@ -68,14 +66,8 @@ async def rotate(
 
 
 async def revocation_is_due(consensus: Consensus) -> bool:
-    """Return whether a restore brought back keys that a revoked secondary knows, so that they must be rotated now.
-
-    False until the cluster reaches feature level 2, which `revoke_exposed_terms` needs.
-    """
-    if await consensus.get(REVOCATION_DUE_KEY) is None:
-        return False
-    seal = await consensus.get(SEAL_KEY)
-    return seal is not None and compatibility.rotates_root_key(level_of(seal.value))
+    """Return whether a restore brought back keys that a revoked secondary knows, so that they must be rotated."""
+    return await consensus.get(REVOCATION_DUE_KEY) is not None
 
 
 async def revoke_exposed_terms(

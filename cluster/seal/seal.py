@@ -79,6 +79,8 @@ class SealManager:
         self._cluster_name = cluster_name
         self._outcome_wait_s = outcome_wait_s
         self._read_level = read_level
+        self._level = NEWEST_LEVEL
+        """The level of the applied state, from `load` on. It stays readable after consensus has stopped."""
         self._floor_reached = asyncio.Event()
         """Set when a seal record at or above the floor is applied. A share that must wait clears it."""
         self._state = SealState.UNINITIALIZED
@@ -107,6 +109,7 @@ class SealManager:
         assert self._follower is None, "loaded twice"
         self._consensus.set_eligible(eligible=False)
         self._unsubscribe = self._consensus.subscribe(self._applied)
+        self._follow_level()
         await self.refresh()
         self._follower = asyncio.create_task(self._follow(), name="seal")
         self._follower.add_done_callback(_report)
@@ -134,11 +137,11 @@ class SealManager:
     @property
     def is_below_floor(self) -> bool:
         """Whether the feature level keeps this node from unsealing."""
-        return self._read_level() < FLOOR_LEVEL
+        return self._level < FLOOR_LEVEL
 
     def explain_floor(self) -> str:
         """Return why the feature level keeps this node from unsealing, and what to do; empty if it does not."""
-        return describe_below_floor(self._read_level()) if self.is_below_floor else ""
+        return describe_below_floor(self._level) if self.is_below_floor else ""
 
     @property
     def barrier(self) -> Barrier:
@@ -477,6 +480,7 @@ class SealManager:
 
     def _follow_level(self) -> None:
         """Seal in the step that applies a level below the floor, as a secondary's leader on 0.9.0 may commit one."""
+        self._level = self._read_level()
         if not self.is_below_floor:
             self._floor_reached.set()
         elif not self.sealed:

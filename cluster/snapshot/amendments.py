@@ -4,7 +4,7 @@ See `core/recovery/restore`.
 """
 
 import heapq
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -51,11 +51,7 @@ def amend(spool: Spool, sha256: bytes, changes: Mapping[bytes, bytes | None]) ->
     """Store a changed copy of a stored file, and return its SHA-256. Blocks. Raises like `merge`."""
     spool.check_space_to_unpack(sha256)
     added = sorted((key, value) for key, value in changes.items() if value is not None)
-
-    def records() -> Iterator[tuple[bytes, bytes]]:
-        unchanged = (record for record in read_records(spool.path(sha256)) if record[0] not in changes)
-        yield from heapq.merge(unchanged, added)
-
+    unchanged = (record for record in read_records(spool.path(sha256)) if record[0] not in changes)
     with spool.path(sha256).open("rb") as file:
         metadata = SnapshotReader(file).metadata
-    return write_file(spool, metadata, records)
+    return write_file(spool, metadata, heapq.merge(unchanged, added))

@@ -4,7 +4,7 @@ The clusters of a replication set share their data keys, so each can restore the
 has the records of the cluster that saved it, such as its trusted members and its ceremonies.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
@@ -13,12 +13,11 @@ from pathlib import Path
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal import reencryption, usage
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
-from holdfast.cluster.snapshot.save import Block, Survey
 from holdfast.cluster.snapshot.spool import Spool
 from holdfast.proto.errors import Corruption
 from holdfast.proto.snapshot_file import (
     BLOCK_BYTES,
-    CLASSES,
+    STREAMED_FORMAT,
     SnapshotMetadata,
     SnapshotReader,
     SnapshotWriter,
@@ -51,12 +50,8 @@ def merge(spool: Spool, sha256: bytes, metadata: SnapshotMetadata, own: Records)
     spool.check_space_to_unpack(sha256)
     seal = decode_config(dict(own)[SEAL_KEY])
     metadata = replace(metadata, cluster_id=seal.cluster_id, cluster_name=seal.cluster_name, key_set=seal.set_id.hex())
-
-    def records() -> Iterator[tuple[bytes, bytes]]:
-        theirs = (record for record in read_records(spool.path(sha256)) if record[0] >= KeyClass.LOCAL.value)
-        return chain(own, theirs)
-
-    return write_file(spool, metadata, records)
+    theirs = (record for record in read_records(spool.path(sha256)) if record[0] >= KeyClass.LOCAL.value)
+    return write_file(spool, metadata, chain(own, theirs))
 
 
 def count_undecryptable(path: Path, keyring: Keyring) -> int:
@@ -86,29 +81,25 @@ def read_records(path: Path) -> Iterator[tuple[bytes, bytes]]:
         yield from SnapshotReader(file).records()
 
 
-def write_file(spool: Spool, metadata: SnapshotMetadata, records: Callable[[], Iterable[tuple[bytes, bytes]]]) -> bytes:
-    """Store a file with sorted records, which are read twice, and return its SHA-256. Blocks."""
-    survey = Survey()
-    for block in _blocks(records()):
-        survey.add(block)
+def write_file(spool: Spool, metadata: SnapshotMetadata, records: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """Store a file with sorted records, and return its SHA-256. Blocks."""
     writer, incoming = SnapshotWriter(), spool.begin()
     try:
-        incoming.write(writer.head(survey.applied_to(metadata)))
-        for block in _blocks(records()):
-            incoming.write(writer.block(block.data))
+        incoming.write(writer.head(metadata, STREAMED_FORMAT))
+        for block in _blocks(records):
+            incoming.write(writer.block(block))
         incoming.write(writer.end())
         return incoming.keep()
     finally:
         incoming.drop()
 
 
-def _blocks(records: Iterable[tuple[bytes, bytes]]) -> Iterator[Block]:
-    data, counts = bytearray(), dict.fromkeys(CLASSES.values(), 0)
+def _blocks(records: Iterable[tuple[bytes, bytes]]) -> Iterator[bytes]:
+    data = bytearray()
     for key, value in records:
         data += encode_record(key, value)
-        counts[CLASSES[key[:1]]] += 1
         if len(data) >= BLOCK_BYTES:
-            yield Block(bytes(data), counts)
-            data, counts = bytearray(), dict.fromkeys(counts, 0)
+            yield bytes(data)
+            data.clear()
     if data:
-        yield Block(bytes(data), counts)
+        yield bytes(data)

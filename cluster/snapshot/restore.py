@@ -43,9 +43,9 @@ from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.cluster.snapshot.spool import Spool
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
-from holdfast.storage import compatibility, restore_id
-from holdfast.storage.batch import Batch, Precondition, Put
-from holdfast.storage.feature_level import FeatureLevel, level_of
+from holdfast.storage import restore_id
+from holdfast.storage.batch import Precondition, Put
+from holdfast.storage.feature_level import level_of
 from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.keys import CLEAR_NAMES_END
 
@@ -166,8 +166,6 @@ class Restorer:
                 spool = self._distribution.spool
                 sha256 = await self._distribution.work(partial(_roll_back_copy, spool, sha256, head.unfinished_copy))
             plan = await self._plan(head, force=force)
-            if plan.replace_keys:
-                self._surviving_revocations(head)  # fail before the file is distributed
             if plan.merge:
                 await self._check_decryptable(sha256, head)
             staged_at = self._key_revisions()
@@ -254,21 +252,15 @@ class Restorer:
                     may_be_ahead=self._may_be_ahead(head),
                 )
                 amendments = await self._compare(restoring, keyring, barrier)
-        records = dict(amendments.records)
         markers = [identity]
         if not amendments.is_complete or state.get(UNCOMPARED_KEY) is not None:
             _log.warning("restore_not_compared")
             markers.append(Put(UNCOMPARED_KEY, head.metadata.created.encode()))
-        if compatibility.applies_restore_overrides(state.feature_level):
-            overrides = (*restoration.overrides, *markers)
-            restoration = msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)
-        elif restoration.replace_keys:  # the unencrypted records come from the file
-            records |= {marker.key: marker.value for marker in markers}
-        else:
-            await self._raft.propose(Batch(puts=tuple(markers)), timeout_s=BARRIER_TIMEOUT_S)
-        if not records:
+        overrides = (*restoration.overrides, *markers)
+        restoration = msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)
+        if not amendments.records:
             return restoration
-        sha256 = await self._distribution.work(partial(amend, spool, restoration.sha256, records))
+        sha256 = await self._distribution.work(partial(amend, spool, restoration.sha256, amendments.records))
         return msgspec.structs.replace(restoration, sha256=sha256)
 
     def _open_related_keyring(self, head: Head) -> Keyring | None:
@@ -325,8 +317,6 @@ class Restorer:
         """Return whether a snapshot is this cluster's own, and its data keys can be added to the current ones."""
         if head.metadata.cluster_id != self._seal.status().cluster_id:
             return False
-        if not compatibility.applies_restore_overrides(self._raft.state.feature_level):
-            return False
         with suppress(Corruption), closing(self._seal.open_keyring(head.keyring, ())) as earlier:
             return self._seal.barrier.keyring.succeeds(earlier)
         return False
@@ -369,7 +359,6 @@ class Restorer:
             )
         if covered:
             return _Plan(merge=True, retained=self._retain_again(theirs, older))
-        level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot of {name} with data keys that were dropped")
         return _Plan(merge=True, retained=self._retain((theirs, *older)))
 
     def _retain(self, keyrings: Sequence[bytes]) -> tuple[Put, ...]:
@@ -388,8 +377,6 @@ class Restorer:
 
         A keyring that is already retained may be under a wrapping key that a secondary lacks.
         """
-        if not compatibility.applies_restore_overrides(self._raft.state.feature_level):
-            return ()
         (stored,) = self._raft.state.values([KEYRING_KEY])
         assert stored is not None, "its keys were compared"
         with (
@@ -425,7 +412,7 @@ class Restorer:
         """Return the record that tells secondaries whether a forced restore continues the log that they follow."""
         state = self._raft.state
         seal, own = state.values([SEAL_KEY, timelines.OWN_KEY])
-        if seal is None or head.replication is None or not compatibility.stores_timelines(level_of(seal)):
+        if seal is None or head.replication is None:
             return ()
         if decode_config(seal).cluster_id == head.metadata.cluster_id:
             return () if own is None else (Put(timelines.OWN_KEY, own),)
@@ -436,9 +423,6 @@ class Restorer:
     def _surviving_revocations(self, head: Head) -> tuple[Put, ...]:
         """Return the records that keep revoked secondaries revoked after a forced restore of this cluster's own
         snapshot.
-
-        Raise FailedPrecondition if the snapshot trusts a revoked cluster and the feature level is too low for such
-        records.
         """
         seal, stored = self._raft.state.values([SEAL_KEY, REPLICATION_STATE_KEY])
         if seal is None or decode_config(seal).cluster_id != head.metadata.cluster_id:
@@ -446,11 +430,6 @@ class Restorer:
         earlier = head.replication
         current = None if stored is None else replication_records.decode(stored, ReplicationState)
         revoked = [] if earlier is None else revoked_sites(earlier, current)
-        if revoked:
-            names = ", ".join(site.name or site.cluster_id for site in revoked)
-            level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot that trusts a revoked cluster ({names})")
-        if not compatibility.applies_restore_overrides(level_of(seal)):
-            return ()
         overrides = []
         if earlier is not None:
             overrides.append(Put(REPLICATION_STATE_KEY, replication_records.encode(without_revoked(earlier, current))))

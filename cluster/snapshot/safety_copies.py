@@ -30,7 +30,6 @@ from holdfast.proto.errors import (
     NotFound,
     PermissionDenied,
     Unavailable,
-    Unimplemented,
 )
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import decode_message
@@ -223,13 +222,11 @@ class SafetyCopies:
         return COUNT_EVERY_S
 
     async def _ask_others(self, name: str, payload: bytes) -> dict[str, bytes | None]:
-        """Return each other member's response: None if it is unreachable, and empty if its release has no copies."""
+        """Return each other member's response, or None if it is unreachable."""
 
         async def ask(member: str) -> bytes | None:
             try:
                 return await self._calls.call(member, name, payload, timeout_s=TIMEOUT_S)
-            except Unimplemented:
-                return b""
             except HoldfastError:  # a peer's Fatal must not stop this node
                 return None
 

@@ -3,15 +3,12 @@
 The copy is opened as a separate store and read in slices in a separate thread, which verifies RocksDB's checksums, the
 position and the key format. A slice holds the GIL and delays requests, so slices are short and rate-limited while
 requests are in progress.
-
-Format 2 is sent during the only pass. Format 1 needs an earlier pass, for the counts and the SHA-256 in its header.
 """
 
 import asyncio
-import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Protocol
@@ -28,7 +25,6 @@ from holdfast.proto.errors import Corruption, Overloaded, Unavailable, Uninitial
 from holdfast.proto.snapshot_file import (
     BLOCK_BYTES,
     CLASSES,
-    FORMAT,
     STREAMED_FORMAT,
     SnapshotMember,
     SnapshotMetadata,
@@ -36,8 +32,6 @@ from holdfast.proto.snapshot_file import (
     encode_record,
     unknown_totals,
 )
-from holdfast.storage import compatibility
-from holdfast.storage.feature_level import level_of
 from holdfast.storage.keys import successor
 from holdfast.storage.store import Store
 
@@ -97,10 +91,8 @@ class SnapshotMaker:
         self.requests_waiting = requests_waiting
         self._busy = False
 
-    async def make(self, format_max: int = STREAMED_FORMAT) -> AsyncGenerator[SnapshotPart]:
+    async def make(self) -> AsyncGenerator[SnapshotPart]:
         """Yield the parts of a file in order. The snapshot is verified if the iterator ends without an error.
-
-        format_max: the newest file format that the receiver can read.
 
         Always close the iterator. Raises Overloaded while another snapshot is being created, Unavailable on a
         secondary during a full copy, and Corruption.
@@ -113,7 +105,7 @@ class SnapshotMaker:
             copied = await self._source.copy_state()
             job = _SnapshotJob(copied, self, worker)
             try:
-                async for part in job.parts(format_max):
+                async for part in job.parts():
                     yield part
             finally:
                 await job.close()
@@ -145,7 +137,7 @@ class SnapshotMaker:
         )
 
     def pacer(self) -> Pacer:
-        """Return a rate limiter for one pass over the snapshot's records."""
+        """Return a rate limiter for reading the snapshot's records."""
         return Pacer(self._bytes_per_s, self._runtime.monotonic)
 
 
@@ -166,37 +158,17 @@ class Pacer:
         await asyncio.sleep(max(0.0, self._due_s - now_s))
 
 
-class Survey:
-    """The counts and digest of one pass over the records."""
-
-    def __init__(self) -> None:
-        self.counts = dict.fromkeys(CLASSES.values(), 0)
-        self.size = 0
-        self.digest = hashlib.sha256()
-
-    def add(self, block: Block) -> None:
-        """Add a block of records to the snapshot's counts and digest."""
-        for name, count in block.counts.items():
-            self.counts[name] += count
-        self.size += len(block.data)
-        self.digest.update(block.data)
-
-    def applied_to(self, metadata: SnapshotMetadata) -> SnapshotMetadata:
-        """Return the metadata with the totals of this pass."""
-        return replace(metadata, records=self.counts, content_bytes=self.size, content_sha256=self.digest.hexdigest())
-
-
 @dataclass(frozen=True)
 class Block:
     """A block of encoded records."""
 
     data: bytes
-    counts: dict[str, int]
+    records: int
 
     @property
     def cost_bytes(self) -> int:
         """The block's cost for rate limiting."""
-        return len(self.data) + RECORD_COST_BYTES * sum(self.counts.values())
+        return len(self.data) + RECORD_COST_BYTES * self.records
 
 
 class _SnapshotJob:
@@ -208,24 +180,13 @@ class _SnapshotJob:
         self._worker = worker
         self._store: Store | None = None
 
-    async def parts(self, format_max: int) -> AsyncIterator[SnapshotPart]:
+    async def parts(self) -> AsyncIterator[SnapshotPart]:
         expected = sum(size for _, size in self._copied.copy.files)
         seal = await asyncio.get_running_loop().run_in_executor(self._worker, self._open)
         metadata, writer = self._maker.metadata(self._copied, seal), SnapshotWriter()
-        streamed = format_max >= STREAMED_FORMAT and compatibility.reads_streamed_snapshots(level_of(seal))
-        if not streamed:
-            survey = Survey()
-            async for block in self._blocks():
-                survey.add(block)
-            metadata, expected = survey.applied_to(metadata), survey.size + survey.size // BLOCK_BYTES * 4 + 1024
-        yield SnapshotPart(writer.head(metadata, STREAMED_FORMAT if streamed else FORMAT), metadata, expected)
-        again = Survey()
+        yield SnapshotPart(writer.head(metadata, STREAMED_FORMAT), metadata, expected)
         async for block in self._blocks():
-            if not streamed:
-                again.add(block)
             yield SnapshotPart(writer.block(block.data), metadata, expected)
-        if not streamed and again.applied_to(metadata) != metadata:
-            raise Corruption("two readings of the same copy of the state differ: check this node's memory and disk")
         yield SnapshotPart(writer.end(), metadata, expected)
         _log.info("snapshot_file_made", index=metadata.index, size_bytes=writer.size)
 
@@ -269,18 +230,15 @@ class _SnapshotJob:
 def _read_block(records: Iterator[tuple[bytes, bytes]], slices: int) -> Block:
     """Encode the next records as a block of at most `slices` slices. The block is empty after the last record."""
     parts: list[bytes] = []
-    counts: dict[str, int] = {}
     size = 0
     for stored_key, stored in islice(records, slices * SLICE_RECORDS):
         key = stored_key[len(DATA) :]
-        name = CLASSES.get(key[:1])
-        if name is None or len(stored) < 8:
+        if key[:1] not in CLASSES or len(stored) < 8:
             raise Corruption(
                 "a stored record has a key or a value in an unknown format, so the snapshot cannot be saved"
             )
         parts.append(encode_record(key, stored[8:]))
-        counts[name] = counts.get(name, 0) + 1
         size += len(parts[-1])
         if size >= slices * BLOCK_BYTES:
             break
-    return Block(b"".join(parts), counts)
+    return Block(b"".join(parts), len(parts))

@@ -29,7 +29,7 @@ class _SortingTransaction(Transaction):
         self._folders = folders
 
     async def sorted_names(self, path: str) -> Sequence[str] | None:
-        if await self._records_listings():
+        if self._checks_listings:
             return None
         self._listed = True
         return await self._folders.names(self._reader, self._barrier, self.physical(path.removesuffix("/")))

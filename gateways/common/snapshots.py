@@ -13,7 +13,6 @@ from holdfast.cluster.snapshot.save import SnapshotMaker, SnapshotPart
 from holdfast.core.pipeline.node_operations import ApprovalRequired
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.request import Request, Response
-from holdfast.proto.snapshot_file import STREAMED_FORMAT
 
 SNAPSHOT_PATH = "sys/storage/raft/snapshot"
 FORCE_PATH = "sys/storage/raft/snapshot-force"
@@ -48,14 +47,13 @@ class SnapshotStreams:
         self._maker = maker
         self._distribution = distribution
 
-    async def save(self, request: Request, format_max: int = STREAMED_FORMAT) -> AsyncGenerator[SnapshotPart]:
+    async def save(self, request: Request) -> AsyncGenerator[SnapshotPart]:
         """Yield the chunks of a snapshot of this node's state, once that is current.
 
         request: identifies the caller.
-        format_max: the newest file format that the caller can read.
         """
         save_request = msgspec.structs.replace(request, operation=Operation.READ, path=SNAPSHOT_PATH)
-        async with self._allowed(save_request), aclosing(self._maker.make(format_max)) as parts:
+        async with self._allowed(save_request), aclosing(self._maker.make()) as parts:
             async for part in parts:
                 yield part
 

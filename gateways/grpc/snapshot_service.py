@@ -30,7 +30,7 @@ class SnapshotService:
         digest = hashlib.sha256()
         metadata: SnapshotMetadata | None = None
         request = request_of(call, Operation.READ, SNAPSHOT_PATH)
-        async with aclosing(self._streams.save(request, message.format_max)) as parts:
+        async with aclosing(self._streams.save(request)) as parts:
             async for saved_part in parts:
                 part = pb.SaveSnapshotResponse(
                     offset=offset, data=saved_part.data, check=check_of(offset, saved_part.data)

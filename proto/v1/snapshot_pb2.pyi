@@ -24,9 +24,7 @@ class SaveSnapshotRequest(_message.Message):
 
     FORMAT_MAX_FIELD_NUMBER: _builtins.int
     format_max: _builtins.int
-    """The newest file format that the client can read. 0 means format 1, whose first chunk is sent only after the node
-    has read the whole state once. Format 2 is sent immediately.
-    """
+    """Ignored: the file has format 2. A node of 0.9.0 sends format 1 unless this is at least 2."""
     def __init__(
         self,
         *,

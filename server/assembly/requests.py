@@ -154,8 +154,7 @@ def _build_core(
     guards: Guards,
     mounts: Sequence[SystemMount],
 ) -> Core:
-    has_auth_plugins = any(plugin.kind == "auth" and not plugin.builtin for plugin in base.plugins)
-    forwarder = PeerForwarder(base.network, base.metrics, has_auth_plugins=has_auth_plugins)
+    forwarder = PeerForwarder(base.network, base.metrics)
     clients = leader.clients.collector
 
     def clear_dependent_caches() -> None:

@@ -16,7 +16,7 @@ from holdfast.cluster.raft.succession import OnAuditTested
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.devices import TEST_S, AuditDevices
-from holdfast.proto.errors import HoldfastError, Unimplemented
+from holdfast.proto.errors import HoldfastError
 from holdfast.server.members.forwarding import call_member
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
@@ -31,7 +31,6 @@ devices fail, the readiness probe's test entries prolong it.
 _CHECK_S = 0.5
 
 CAN_AUDIT_CALL = "can-audit"
-"""Releases up to 0.3.0 lack this call."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -106,8 +105,8 @@ class AuditFitness:
     async def _member_can_audit(self, node_id: str) -> bool:
         try:
             return bool(await call_member(self._calls, node_id, CAN_AUDIT_CALL, b"", timeout_s=TEST_S))
-        except HoldfastError as error:
-            return isinstance(error, Unimplemented)  # an earlier release cannot tell, and is given the chance
+        except HoldfastError:
+            return False
 
     async def _serve_can_audit(self, _caller: str, _payload: bytes) -> bytes:
         await self._consensus.read_barrier(timeout_s=TEST_S)  # an outdated table may lack the device that has failed

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
-from holdfast.core.audit_search.lines import GROUP_FIELDS, finds_unanswered
-from holdfast.core.audit_search.messages import OUTCOMES, Gap, GapReason, Query, Result
+from holdfast.core.audit_search.lines import GROUP_FIELDS
+from holdfast.core.audit_search.messages import OUTCOMES, Query, Result
 from holdfast.core.audit_search.node import KILL_AFTER_S, NodeSearch
 from holdfast.proto.errors import Fatal, Unimplemented
 from holdfast.server.members.forwarding import call_member
@@ -20,8 +20,8 @@ class _Search(msgspec.Struct, frozen=True):
     device_uuid: str
     query: Query
     timeout_s: float
-    outcomes: int = 3
-    """The number of outcomes in each of the caller's histogram buckets. Release 0.3 has no `unknown`."""
+    outcomes: int = len(OUTCOMES)
+    """The number of outcomes in each histogram bucket. Release 0.9.0 assumes three without it."""
 
 
 class SearchPeers:
@@ -45,16 +45,9 @@ class SearchPeers:
 
     async def search(self, node_id: str, device_uuid: str, query: Query, timeout_s: float) -> Result:
         """Run `NodeSearch.search` on a member. Raises its errors, and Unimplemented if the member is too old."""
-        payload = msgspec.msgpack.encode(_Search(device_uuid, query, timeout_s, len(OUTCOMES)))
+        payload = msgspec.msgpack.encode(_Search(device_uuid, query, timeout_s))
         reply = await call_member(self._calls, node_id, SEARCH_CALL, payload, timeout_s=timeout_s + KILL_AFTER_S)
-        result = await asyncio.to_thread(decode_message, reply, Result, "the result of an audit search")
-        if not result.has_unanswered:
-            result.buckets = {start: [*counts, 0] for start, counts in result.buckets.items()}
-            if finds_unanswered(query.filter):
-                message = "the node runs release 0.3, which omits requests without a response: upgrade it"
-                period = {"start": query.start, "end": query.end}
-                result.gaps.append(Gap(node=node_id, **period, reason=GapReason.OLDER_RELEASE, message=message))
-        return result
+        return await asyncio.to_thread(decode_message, reply, Result, "the result of an audit search")
 
     async def _serve(self, caller: str, payload: bytes) -> bytes:
         try:
@@ -64,6 +57,4 @@ class SearchPeers:
         if search is None or any(name not in GROUP_FIELDS for fields in search.query.groupings for name in fields):
             raise Unimplemented("this node does not support the audit search of a newer release: upgrade it")
         result = await self._local.search(search.device_uuid, search.query, search.timeout_s)
-        last = search.outcomes - 1  # outcomes that the caller does not know count as its last one, `error`
-        result.buckets = {start: [*counts[:last], sum(counts[last:])] for start, counts in result.buckets.items()}
         return msgspec.msgpack.encode(result)

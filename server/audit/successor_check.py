@@ -21,7 +21,6 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
 CALL = "try-audit"
-"""Releases up to 0.7.0 lack this call. Consensus has them tested before every transfer."""
 
 INTERVAL_S = 10.0
 _TIMEOUT_S = DEVICE_DEADLINE_S + 1

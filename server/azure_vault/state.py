@@ -7,7 +7,7 @@ from holdfast.auth.jwt import bearer
 from holdfast.common.azure_vault import DAY_S, ENGINES, Kind, VaultMount, VaultRole, VaultState
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
-from holdfast.core.plugin import FeatureLevel, StorageView, records
+from holdfast.core.plugin import StorageView, records
 from holdfast.core.plugin.helpers import soft_delete
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.store import policy_text
@@ -61,7 +61,6 @@ class VaultReader:
             domain=config.domain,
             approle_mount=config.approle,
             jwt_mount=config.jwt,
-            has_feature_level=await self._txn.feature_level() >= FeatureLevel.V0_6,
             has_approle=await self._find(f"auth/{config.approle}") is not None,
             has_parent_rules=any(networks.inherited(path) for path in self._paths.values()),
             rule_names=sorted(networks.own),

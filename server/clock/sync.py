@@ -15,17 +15,14 @@ from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.fitness import Impairment
 from holdfast.core.plugin.helpers.times import go_duration
-from holdfast.proto.errors import HoldfastError, NotLeader, Unavailable, Unimplemented
+from holdfast.proto.errors import HoldfastError, NotLeader, Unavailable
 from holdfast.server.clock.agreement import AGREEMENT_S, Agreement, ClockAgreement
 from holdfast.server.clock.purge_hold import Hold, PurgeHold
 from holdfast.storage.decoding import decode_message
 
 CALL = "member.clock"
-"""Releases before 0.4.0 lack this call."""
 
 EVERY_S, RETRY_S, TIMEOUT_S = 1.0, 0.1, 1.0
-OLD_LEADER_EVERY_S = 30.0
-"""The pause between attempts at a leader that lacks the call. A change of leader ends it."""
 
 DISAGREEMENTS_MIN = 3
 """After this many readings, a clock counts as wrong. If all clocks are set at once, the cluster follows sooner."""
@@ -41,12 +38,8 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class _Query(msgspec.Struct, frozen=True):
-    skew_s: float | None = None
-    """The follower's skew against this leader; None if it has not measured it yet."""
     offset_s: float | None = None
     """The follower's wall clock minus the leader's monotonic clock. Unlike a time, it stays true if it is delayed."""
-    has_offsets: bool = False
-    """False for releases up to 0.6.0, whose clock the leader derives from `skew_s`."""
     hold: Hold | None = None
     """The follower's hold, for a leader that was down when it began."""
 
@@ -57,15 +50,15 @@ class _Leader(msgspec.Struct, frozen=True, kw_only=True):
     """Otherwise the reading is only the leader's unconfirmed wall clock."""
     agreement: Agreement
     hold: Hold | None
-    is_unsealed: bool
+    is_unsealed: bool = True
+    """Without meaning, but release 0.9.0 requires the field."""
 
 
 class _Reading(msgspec.Struct, frozen=True):
     time_s: float
-    ttls_s: tuple[int, int] | None = None
-    """The leader's `default_lease_ttl` and `max_lease_ttl`. Releases up to 0.5.0 omit them."""
-    leader: _Leader | None = None
-    """Releases up to 0.6.0 omit it."""
+    ttls_s: tuple[int, int] | None
+    """The leader's `default_lease_ttl` and `max_lease_ttl`."""
+    leader: _Leader
 
 
 class ClockSync(Collector):
@@ -88,16 +81,10 @@ class ClockSync(Collector):
         self._leader_changed = asyncio.Event()
         self._leader_id = ""
         self._votes = ClockAgreement(clock, node_id)
-        self._served_offsets_s: dict[str, float] = {}
-        """On the leader: the time that each follower received last, to which its skew refers."""
         self._leader_monotonic_s: float | None = None
         """On a follower: the leader's monotonic clock minus its own."""
         self.agreement = Agreement.PENDING
-        self._has_old_leader = False
-        """Whether the leader's release neither compares the clocks nor holds purges."""
         self._disagreements = 0
-        self.is_unsealed = False
-        """For followers of release 0.7.0, which let a sealed leader choose them despite a wrong clock."""
         self._warned = False
         self._own_ttls_s: tuple[int, int] | None = None
         self._set_ttls: Callable[[tuple[int, int]], None] = lambda _ttls_s: None
@@ -150,7 +137,7 @@ class ClockSync(Collector):
         """Implement `Runtime.explain_purge_hold`. The brief wait for reports after an election needs no operator."""
         if self.agreement is Agreement.NONE:
             return NO_AGREEMENT
-        if not self.has_time() or self._has_old_leader or (hold := self._hold.check()) is None:
+        if not self.has_time() or (hold := self._hold.check()) is None:
             return ""
         return (
             f"{hold.cause}: check the clocks, then run `holdfast operator purge-hold end` or wait"
@@ -218,49 +205,36 @@ class ClockSync(Collector):
     async def _read(self, leader_id: str) -> float:
         offset_s = None if self._leader_monotonic_s is None else self._clock.own_offset_s - self._leader_monotonic_s
         self._leader_monotonic_s = None  # after a failure, the leader may have rebooted
-        query = msgspec.msgpack.encode(_Query(self._own_skew_s(), offset_s, has_offsets=True, hold=self._hold.latest))
+        query = msgspec.msgpack.encode(_Query(offset_s, self._hold.latest))
         sent_s = self._monotonic()
         try:
             reply = await self._calls.call(leader_id, CALL, query, timeout_s=TIMEOUT_S)
             reading = decode_message(reply, _Reading, "the leader's time")
-        except Unimplemented:
-            self._clock.set_offset(None)
-            self._adopt_ttls(None)
-            self._adopt_state(None)
-            self._measured = ""
-            self._mark_checked(leader_id)
-            return OLD_LEADER_EVERY_S
         except HoldfastError:  # also a Fatal, which is the leader's
             return self._keep_time(leader_id)
         received_s = self._monotonic()
         if self._consensus.leader_id() != leader_id:
             return EVERY_S
         self._adopt_ttls(reading.ttls_s)
-        if reading.leader is not None:
-            if received_s - sent_s < AGREEMENT_S:  # otherwise this process was paused
-                self._leader_monotonic_s = reading.leader.monotonic_s - (sent_s + received_s) / 2
-            if not reading.leader.has_time:
-                self._keep_time(leader_id)
-                return RETRY_S
+        if received_s - sent_s < AGREEMENT_S:  # otherwise this process was paused
+            self._leader_monotonic_s = reading.leader.monotonic_s - (sent_s + received_s) / 2
+        if not reading.leader.has_time:
+            self._keep_time(leader_id)
+            return RETRY_S
         self._clock.observe(reading.time_s, sent_s=sent_s, received_s=received_s)
-        self._adopt_state(reading.leader)
+        self.agreement = reading.leader.agreement
+        self._hold.adopt(reading.leader.hold)
         self.round_trip_ms = round((received_s - sent_s) * 1000)
         self._measured = leader_id
         self._mark_checked(leader_id)
         self._judge_own_clock(leader_id)
-        return RETRY_S if offset_s is None and reading.leader is not None else EVERY_S
+        return RETRY_S if offset_s is None else EVERY_S
 
     def _keep_time(self, leader_id: str) -> float:
         """Continue with the previous time, if there is one. Return the pause before the next reading."""
         if self._measured:
             self._mark_checked(leader_id)
         return EVERY_S if self._measured == leader_id else RETRY_S
-
-    def _adopt_state(self, leader: _Leader | None) -> None:
-        self._has_old_leader = leader is None
-        self.agreement = Agreement.PENDING if leader is None else leader.agreement
-        if leader is not None:
-            self._hold.adopt(leader.hold)
 
     async def rest(self, seconds: float) -> None:
         """Pause between steps, until the leader changes at the latest."""
@@ -281,13 +255,11 @@ class ClockSync(Collector):
             return
         self._leader_id = leader_id
         self._votes = ClockAgreement(self._clock, self._node_id)
-        self._served_offsets_s.clear()
         self._leader_monotonic_s = None
         self.agreement = Agreement.PENDING
         if self._consensus.leads():
             self._adopt_ttls(None)
             self.round_trip_ms = 0
-            self._has_old_leader = False
             self._decide()
 
     def _judge_own_clock(self, leader_id: str) -> None:
@@ -311,8 +283,6 @@ class ClockSync(Collector):
             self._hold.merge(query.hold)
         if query.offset_s is not None:
             self._votes.report(caller, query.offset_s)
-        elif not query.has_offsets and query.skew_s is not None and caller in self._served_offsets_s:
-            self._votes.report(caller, self._served_offsets_s[caller] + query.skew_s)
         if self.agreement is not Agreement.MAJORITY:
             self._decide()
         time_s = self._clock.now_s()
@@ -321,7 +291,5 @@ class ClockSync(Collector):
             has_time=self.has_time(),
             agreement=self.agreement,
             hold=self._hold.check() if self.has_time() else None,
-            is_unsealed=self.is_unsealed,
         )
-        self._served_offsets_s[caller] = time_s - leader.monotonic_s
         return msgspec.msgpack.encode(_Reading(time_s, self._own_ttls_s, leader))

@@ -31,7 +31,7 @@ _REJOIN = (
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node holds. Release 0.6.0 omits and ignores the fields with defaults."""
+    """What a node holds."""
 
     node_id: str
     is_member: bool

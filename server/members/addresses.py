@@ -11,7 +11,7 @@ from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Consensus, Role
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
+from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.server.config import NodeConfig
 from holdfast.server.join.fields import address_of
 
@@ -62,8 +62,8 @@ class AddressUpdater:
             return INTERVAL_S
         if own.api_address == self._address:
             return IdlePause(INTERVAL_S)
-        # Retried later: the leader runs a release without this call, lacks a quorum, or has just removed this node.
-        with contextlib.suppress(Unimplemented, FailedPrecondition, NotFound):
+        # Retried later: the leader lacks a quorum, or has just removed this node.
+        with contextlib.suppress(FailedPrecondition, NotFound):
             if status.leader_id == self._node_id:
                 await self._record(self._node_id, self._address.encode())
             else:

@@ -12,7 +12,7 @@ from holdfast.server.members.forwarding import call_member
 from holdfast.storage.barrier import Barrier
 
 NEW_CLIENTS = "core.clients"
-"""The peer call that sends a node's new clients to the leader. Counting can be enabled from feature level 3."""
+"""The peer call that sends a node's new clients to the leader."""
 
 
 class ClientCount:

@@ -15,8 +15,7 @@ from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, is_expensive_value, loads
 from holdfast.core import response_codec
 from holdfast.core.request import AuditedHeader, Consistency, Operation, Request, RequestId, Response
-from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
-from holdfast.server.members import released_actions
+from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
 
@@ -24,26 +23,20 @@ Handle = Callable[[Request], Awaitable[Response]]
 
 CORE_REQUEST = "core.request"
 CORE_ACTION = "core.action"
-"""The peer call that forwards operator requests (`sys/` actions) to the leader.
-
-It differs from the call for ordinary requests, so that an older node rejects them as unimplemented.
-"""
+"""The peer call that forwards operator requests (`sys/` actions) to the leader."""
 
 CORE_READ = "core.read"
 """The peer call that forwards a read. Its response is empty if the read needs a write."""
 
 CORE_BATCH = "core.batch"
-"""The peer call that sends an evaluated batch to the leader, from feature level 3."""
+"""The peer call that sends an evaluated batch to the leader."""
 
 ANSWER_MARGIN_S = 0.5
 """Extra time that the caller waits beyond the callee's timeout, so that it receives the callee's result."""
 
-_UNDECODABLE_IN_0_2 = "a forwarded request has an unknown form"
-"""The error with which 0.2.0 and earlier reject a field that they do not know, before they process the request."""
-
 
 class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A request on the wire. Default values are omitted, so that older nodes can decode requests that they support."""
+    """A request on the wire. Default values are omitted, so that an older node can decode requests that it supports."""
 
     operation: Operation
     path: str
@@ -69,7 +62,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     has_final_slash: bool = False
     has_empty_filter: bool = False
     unverified: bool = False
-    """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
+    """Ignored. Release 0.9.0 sends it."""
 
     def __repr__(self) -> str:
         return f"_ForwardedRequest(id={self.id!r})"
@@ -81,15 +74,11 @@ _AS_IT_IS = tuple(
 """The fields of a Request that are copied unchanged into the message that forwards it to the leader."""
 
 
-def encode_request(request: Request, *, unverified: bool = False, authorize_only: bool = False) -> bytes:
-    """Encode a request for forwarding to the leader.
-
-    unverified: make a 0.2.0 leader reject the request, because its plug-ins would trust the unverified client
-        certificates.
-    """
+def encode_request(request: Request, *, authorize_only: bool = False) -> bytes:
+    """Encode a request for forwarding to the leader."""
     fields = {name: getattr(request, name) for name in _AS_IT_IS}
     data = dumps(request.data).encode()
-    envelope = _ForwardedRequest(data=data, unverified=unverified, authorize_only=authorize_only, **fields)
+    envelope = _ForwardedRequest(data=data, authorize_only=authorize_only, **fields)
     return msgspec.msgpack.encode(envelope)
 
 
@@ -135,14 +124,9 @@ _decode_outcome = msgspec.msgpack.Decoder(int | bytes | None).decode
 
 
 class PeerForwarder:
-    """Forwards the core's requests to the leader over the peer port.
+    """Forwards the core's requests to the leader over the peer port."""
 
-    has_auth_plugins: whether the nodes load plug-in auth methods. On 0.2.0 these expect that the TLS handshake has
-        verified the client's certificate, so such a leader receives none. Its built-in `cert` method verifies it.
-    """
-
-    def __init__(self, calls: PeerCalls, metrics: Metrics, *, has_auth_plugins: bool = False) -> None:
-        self._has_auth_plugins = has_auth_plugins
+    def __init__(self, calls: PeerCalls, metrics: Metrics) -> None:
         self._calls = calls
         self._metrics = metrics
 
@@ -156,7 +140,7 @@ class PeerForwarder:
 
     async def forward_action(self, leader_id: str, request: Request) -> Response:
         """Send a node operation to the leader."""
-        return await self._counted(self._node_operation, leader_id, request)
+        return await self._counted(partial(self._request, name=CORE_ACTION), leader_id, request)
 
     async def forward_authorization(self, leader_id: str, request: Request) -> Response:
         """Have the leader verify a request's MFA codes or start its approval."""
@@ -192,33 +176,15 @@ class PeerForwarder:
     async def _request(
         self, leader_id: str, request: Request, name: str = CORE_REQUEST, *, authorize_only: bool = False
     ) -> Response:
-        unverified = self._has_auth_plugins and bool(request.certificates)
-        encode = partial(encode_request, unverified=unverified, authorize_only=authorize_only)
+        encode = partial(encode_request, authorize_only=authorize_only)
         payload = await json_worker.run_if(is_expensive_value(request.data), encode, request)
-        try:
-            reply = await self._call(leader_id, name, payload, request.timeout_s)
-        except InvalidArgument as error:
-            if not ((request.ignore_unknown or unverified) and error.message.startswith(_UNDECODABLE_IN_0_2)):
-                raise
-            certificates = () if unverified else request.certificates
-            compatible = msgspec.structs.replace(request, ignore_unknown=False, certificates=certificates)
-            return await self._request(leader_id, compatible, name, authorize_only=authorize_only)
+        reply = await self._call(leader_id, name, payload, request.timeout_s)
         return await json_worker.parse(reply, decode_response, reply)
 
     async def _read(self, leader_id: str, request: Request) -> Response | None:
         payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
         reply = await self._call(leader_id, CORE_READ, payload, request.timeout_s)
         return await json_worker.parse(reply, decode_response, reply) if reply else None
-
-    async def _node_operation(self, leader_id: str, request: Request) -> Response:
-        try:
-            return await self._request(leader_id, request, CORE_ACTION)
-        except Unimplemented:  # a 0.1.0 leader does not implement actions
-            name = released_actions.CALLS.get(request.path)
-            if name is None:
-                raise
-        reply = await self._call(leader_id, name, released_actions.order(request), request.timeout_s)
-        return released_actions.decode_response(request.path, reply)
 
     async def _call(self, leader_id: str, name: str, payload: bytes, timeout_s: float) -> bytes:
         return await call_member(self._calls, leader_id, name, payload, timeout_s=timeout_s)
@@ -273,10 +239,3 @@ def serve_forwarded(calls: PeerCalls, handle: Handle, authorize: Handle, on_fata
 
     for name in (CORE_REQUEST, CORE_ACTION):
         serve_member(calls, name, response, on_fatal)
-    for path, name in released_actions.CALLS.items():
-
-        async def serve_released_action(caller: str, payload: bytes, path: str = path) -> bytes:
-            order = released_actions.ordered(path, payload, forwarded_by=caller)
-            return released_actions.encode_response(path, await handle(order))
-
-        serve_member(calls, name, serve_released_action, on_fatal)

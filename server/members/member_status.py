@@ -10,7 +10,6 @@ from holdfast.server.members.forwarding import call_member
 from holdfast.server.service.checks import FailedCheck
 
 STATUS_CALL = "member.status"
-"""Releases 0.1.0 and 0.2.0 lack this call."""
 
 _TIMEOUT_S = 1.0
 
@@ -21,13 +20,12 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     sealed: bool
     version: str
     unready_reason: str = ""
-    """Empty if the member is ready. Releases up to 0.4.0 omit it, and count as ready while they are unsealed."""
+    """Empty if the member is ready."""
     settings: dict[str, bytes] = {}
-    """The digest of each cluster setting. Releases up to 0.5.0 omit them."""
+    """The digest of each cluster setting."""
     primary_audited: bool = False
     """On the leader of a secondary: whether the primary is known to have an audit device."""
     failed_checks: tuple[FailedCheck, ...] = ()
-    """Releases up to 0.5.0 omit it, so their links are judged by the other end alone."""
 
 
 class MemberStatuses:
@@ -40,7 +38,7 @@ class MemberStatuses:
         calls.serve(STATUS_CALL, self._reply)
 
     async def query(self, node_id: str) -> MemberStatus | None:
-        """Return a member's status, or None if the member is unreachable or runs a release without this call."""
+        """Return a member's status, or None if the member is unreachable."""
         if node_id == self._node_id:
             return self._read_local()
         try:

@@ -5,7 +5,7 @@ from holdfast.server.members.forwarding import call_member
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 _CALL = "replication.knows"
-"""The peer call for a member's feature level. Release 0.2.0 replies with no bytes, and 0.1.0 lacks the call."""
+"""The peer call for a member's feature level."""
 
 
 def serve_supported_level(calls: PeerCalls) -> None:
@@ -18,6 +18,6 @@ def serve_supported_level(calls: PeerCalls) -> None:
 
 
 async def query_supported_level(calls: PeerCalls, node_id: str, *, timeout_s: float) -> int:
-    """A member's highest level. Raises Unimplemented for release 0.1.0, and other errors if it is unreachable."""
+    """Return a member's highest level. Raises HoldfastError if it is unreachable."""
     reply = await call_member(calls, node_id, _CALL, b"", timeout_s=timeout_s)
     return reply[0] if reply else FeatureLevel.V0_2.value

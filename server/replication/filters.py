@@ -34,7 +34,6 @@ from holdfast.server.replication.filter_rules import (
     sends,
     update_filter,
 )
-from holdfast.storage import compatibility
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Put, Record
@@ -109,7 +108,6 @@ class PathFilters:
             check_filterable(layout)
         named = tuple(targets[path].prefix for path in wanted if path in targets)
         new = replace_filter(old, Filter(allow=allow, named=named, paths=() if allow else wanted), layout)
-        new = await self._for_feature_level(new)
         if self._replication.state_tracker.revision != revision:
             raise Conflict("the mounts or the replication setup changed at the same time: retry")
         await self._replication.transitions.filter(name, new)
@@ -164,7 +162,7 @@ class PathFilters:
             for name, old in filters.items():
                 prune = self._has_applied(name, layout)
                 pruned = pruned and prune
-                new = await self._for_feature_level(update_filter(old, layout, prune=prune))
+                new = update_filter(old, layout, prune=prune)
                 if new != old and state_tracker.revision == revision:
                     await self._replication.transitions.filter(name, new)
                     return 0.0  # the other filters may have changed meanwhile
@@ -209,9 +207,7 @@ class PathFilters:
             _check_unchanged(filters[secondary], before, after)
         created = {target.prefix for target in after.targets} - {target.prefix for target in before.targets}
         empty = {prefix for prefix in created if not await self._consensus.children(prefix, b"", 1)}
-        updated = {
-            name: await self._for_feature_level(update_filter(old, after, empty=empty)) for name, old in filters.items()
-        }
+        updated = {name: update_filter(old, after, empty=empty) for name, old in filters.items()}
         return _with_replication_state(batch, replication_state, updated, revision), updated
 
     def _filter_of(self, name: str) -> Filter:
@@ -232,16 +228,6 @@ class PathFilters:
         if replication_state is None or all(secondary.id != name for secondary in replication_state.secondaries):
             return True  # it starts with a copy
         return heard is not None and heard.report.revision >= layout.revision
-
-    async def _for_feature_level(self, chosen: Filter) -> Filter:
-        """Return the paths filter without its version fields while any node may run release 0.2.0, which ignores them.
-
-        All nodes must derive the same identifier for the set of keys that the secondary receives.
-        """
-        level = await Transaction(self._consensus, self._barrier()).feature_level()
-        return (
-            chosen if compatibility.versions_path_filters(level) else replace(chosen, version=b"", base=None, added=())
-        )
 
     async def _layout(self) -> Layout:
         return await load_layout(Transaction(self._consensus, self._barrier()), yielding=True)

@@ -28,7 +28,7 @@ from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.names import paced
 from holdfast.core.recovery.restore.records import Declarations
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 from holdfast.server.audit.auditing import Auditing
 from holdfast.server.config import NodeConfig, list_tls_files
 from holdfast.server.members.member_version import query_supported_level, serve_supported_level
@@ -117,14 +117,11 @@ class NodeReplication(Replication):
         self.set_authority(certificates(files.read(self._config.cluster.tls.ca_file)))
 
     async def check_members(self) -> int:
-        """Return the highest feature level that all members support. Raise FailedPrecondition if a member does not
-        support replication: it would drop the records that come from another cluster, and stop."""
+        """Return the highest feature level that all members support. Raise FailedPrecondition if one is unreachable."""
         status, level = self._raft.status(), NEWEST_LEVEL.value
         for member in (peer.member.node_id for peer in status.peers if peer.member.node_id != status.node_id):
             try:
                 level = min(level, await query_supported_level(self._members, member, timeout_s=MEMBER_S))
-            except Unimplemented:
-                raise FailedPrecondition(f"{member} runs an older version: upgrade it first") from None
             except HoldfastError as error:
                 raise FailedPrecondition(
                     f"cannot query the version of {member} ({error.message}): start or remove that node, and retry"

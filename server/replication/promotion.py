@@ -17,7 +17,6 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, OutcomeUnkn
 from holdfast.server.replication.drill_promotion import DRILL_WARNING
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.readiness import CANNOT_AUDIT, Readiness
-from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 
 REQUEST_WAIT_S_MAX = 25.0
@@ -38,9 +37,6 @@ _SHARED_FENCE = (
     "For stop-writes-after, the performance primary counts a performance secondary and its DR secondaries as one"
     " cluster, and keeps writing while any of them follows it. Before you make one of them the performance primary,"
     " stop any other that acts as the performance secondary, and promote no other until it follows the new primary."
-)
-_SETTING_NOT_KEPT = (
-    "At feature level 1, a promoted cluster does not keep stop-writes-after: set it again once a secondary follows."
 )
 _FILTER_MAY_BE_LOST = (
     "The primary is unreachable, so a recent change of a paths filter may be missing here. If you may have narrowed the"
@@ -189,6 +185,4 @@ class Promoter:
         warnings = [_SHARED_FENCE] if upstream is not None and upstream.stop_writes_after_s else []
         if tracker.following is None or not tracker.following.stop_writes_after_s:
             return [_TWO_PRIMARIES, *warnings]
-        if not compatibility.inherits_write_fence(self._raft.state.feature_level):
-            return [_SETTING_NOT_KEPT, *warnings]
         return warnings

@@ -11,7 +11,6 @@ from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.storage import compatibility
 from holdfast.storage.keyring import TERMS_MAX
 
 _STILL_ACCEPTED = "the revoked secondary can still create batch tokens that the other clusters accept, because "
@@ -44,8 +43,6 @@ async def _revoke(
         return ()
     if replication_state.following is not None:
         obstacle = "only the top primary changes keys: rotate the root key there"
-    elif not compatibility.rotates_root_key(raft.state.feature_level):
-        obstacle = "this cluster is at feature level 1: raise the level, then rotate the root key"
     elif len(seal.barrier.keyring.terms) >= TERMS_MAX:
         obstacle = "the keyring is full: enable re-encryption, then rotate the root key"
     else:

@@ -20,7 +20,6 @@ from holdfast.storage.inconsistency import Report, checked_job
 from holdfast.storage.transaction import Transaction
 
 _CALL = "member.needs"
-"""Releases up to 0.5.0 lack this call."""
 
 _TIMEOUT_S = 15.0
 """For all calls to one member. It exceeds the HSM's timeout, so that a hanging HSM is reported as such."""

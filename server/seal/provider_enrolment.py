@@ -32,7 +32,6 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgu
 from holdfast.server.config import SealSettings
 from holdfast.storage.batch import Put
 from holdfast.storage.decoding import decode_message
-from holdfast.storage.feature_level import FeatureLevel
 
 REPORT_CALL = "seal-provider.report"
 REST_S = 10.0
@@ -52,7 +51,7 @@ class MemberReport(msgspec.Struct, frozen=True, kw_only=True):
     digests: dict[str, str]
     verified: dict[str, bytes]
     key_digests: dict[str, str] = {}
-    """The digests without the keys' locations. Release 0.7.0 omits them."""
+    """The digests without the keys' locations."""
 
 
 class ProviderEnrolment:
@@ -152,8 +151,6 @@ class ProviderEnrolment:
         declaration = self._wraps.declarations.get(name)
         if digest == baseline or (declaration is not None and declaration.problem):
             return
-        if await baselines.read_level(self._consensus) < FeatureLevel.V0_7:
-            return
         reports = (await self._collect_reports()).values()
         shared = self._find_shared_digest(reports, name)
         if shared is None or shared == baseline:
@@ -197,7 +194,7 @@ class ProviderEnrolment:
         except ProviderError as error:
             _log.warning("seal_key_version_unknown", provider=name, message=error.message)
             return
-        if is_outdated and await baselines.read_level(self._consensus) >= FeatureLevel.V0_7:
+        if is_outdated:
             baseline = (await baselines.load(self._consensus)).get(name, UNKNOWN)
             await self._enrol(view, _spec_of(record), baseline, why="version")
 

@@ -7,7 +7,7 @@ import structlog
 
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus, PeerProgress
-from holdfast.proto.errors import HoldfastError, Overloaded, Unimplemented
+from holdfast.proto.errors import HoldfastError, Overloaded
 from holdfast.server.members.member_status import STATUS_CALL
 from holdfast.server.service.checks import Cause, Check, FailedCheck
 
@@ -86,8 +86,6 @@ class LinkMonitor:
             return
         try:
             await self._calls.call(peer.member.node_id, STATUS_CALL, b"", timeout_s=TIMEOUT_S)
-        except Unimplemented:
-            pass  # a response all the same
         except Overloaded:
             return  # the previous result stands
         except HoldfastError as error:  # also a Fatal, which is the other member's

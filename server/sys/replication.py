@@ -18,7 +18,6 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    FeatureLevel,
     HandlerContext,
     IfEmpty,
     Operation,
@@ -264,14 +263,12 @@ class ReplicationPaths:
                     "Fails over to this secondary by making it a primary.",
                     sudo=sudo,
                 ),
-                # A separate path, because 0.3.0 would ignore `drill` and act as production.
                 PathSpec(
                     f"{mode}/secondary/promote-drill",
                     recovery(self._promote_drill, "Promote a revoked secondary into a drill.", _PROMOTE_DRILL, guard),
                     "Makes a revoked secondary a primary that does not act as production.",
                     sudo=sudo,
                 ),
-                # A separate path, because 0.2.0 would ignore an unknown `dry_run` parameter and promote.
                 PathSpec(
                     f"{mode}/secondary/promote-dry-run",
                     recovery(self._dry_run, "Check whether a promotion would work.", guard=guard),
@@ -292,7 +289,6 @@ class ReplicationPaths:
                             "Replicate from a different primary.",
                             _UPDATE,
                             guard=guard,
-                            check=self._check_update,
                         )
                     },
                     "Points this secondary at a new primary, such as after a failover.",
@@ -550,10 +546,6 @@ class ReplicationPaths:
 
     async def _gap_prefixes(self) -> tuple[bytes, ...]:
         return (await find_gaps(self._consensus, self._seal.barrier)).prefixes
-
-    def _check_update(self, ctx: ActionContext) -> None:
-        if _moves_primary(ctx):  # a leader of an earlier release would ignore it, and might detach
-            self._raft.state.feature_level.require(FeatureLevel.V0_9, "update_primary_addrs")
 
     async def _update(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)

@@ -18,7 +18,6 @@ from holdfast.server.sys import sys_mount
 from holdfast.storage.decoding import decode_message
 
 _CALL = "leader.service"
-"""Releases up to 0.4.0 lack this call."""
 
 _TIMEOUT_S = 2.0
 
@@ -29,7 +28,7 @@ class _LeaderView(msgspec.Struct, frozen=True, kw_only=True):
     write_reason: str
     failure_tolerance: int
     failing_members: tuple[str, ...] = ()
-    """The members that report a failed check. Release 0.5.0 omits it."""
+    """The members that report a failed check."""
 
 
 def _refer_to_failing_members(leader: _LeaderView | None, node_id: str) -> str:

@@ -152,8 +152,6 @@ class InstrumentedConsensus(Consensus):
 
     def set_eligible(self, *, eligible: bool) -> None:
         self._inner.set_eligible(eligible=eligible)
-        if self._clocks is not None:
-            self._clocks.is_unsealed = eligible
 
     def set_impaired(self, impairment: Impairment, *, is_impaired: bool) -> None:
         self._inner.set_impaired(impairment, is_impaired=is_impaired)

@@ -28,11 +28,9 @@ from holdfast.proto.errors import NoLeader, Overloaded, Unavailable
 from holdfast.server.members.forwarding import decode_request, pack_outcome
 from holdfast.server.workers.link import Link
 from holdfast.server.workers.messages import NodeHints
-from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
 from holdfast.storage.bulk_view import RECORD_BYTES_MAX
-from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
@@ -82,12 +80,10 @@ class NodeParts:
     def hints(self, *, is_monitored: bool) -> NodeHints:
         """Return what the workers should know about the node now."""
         loggers = logging.root.manager.loggerDict.items()
-        consensus, seal = self.consensus, self.read(SEAL_KEY)
-        role, level = self.role(), level_of(None if seal is None else seal.value)
-        has_route = compatibility.accepts_batches(level) or (consensus.leads() and not role.is_secondary)
+        role = self.role()
         is_dr_secondary = role.is_secondary and role.primary is None
         return NodeHints(
-            accepts_batches=has_route and bool(consensus.leader_id()) and not is_dr_secondary,
+            accepts_batches=bool(self.consensus.leader_id()) and not is_dr_secondary,
             is_secondary=role.is_secondary,
             leader_address=self.leader_address(),
             log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},

@@ -66,12 +66,6 @@ MUTANTS = (
         (unit("history", "node_without_the_id_gets_no_vote_and_is_not_followed"),),
     ),
     Mutant(
-        "history_assigned_too_early",
-        "members of the previous release are cut off during an upgrade",
-        Edit(raft("raft"), "Raft._assign_history", "compares_histories(self.machine.feature_level)", "True"),
-        (unit("history", "upgraded_cluster_gets_an_id_at_feature_level_4"),),
-    ),
-    Mutant(
         "history_not_taken_from_snapshot",
         "a member that missed the assignment rejects its own cluster",
         Edit(raft("raft"), "Raft._install_snapshot", "self.history_guard.bind_for_snapshot(at.index)", "pass"),

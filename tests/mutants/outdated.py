@@ -7,7 +7,7 @@ _GUARD = "tests/unit/cluster/seal/test_seal_quorum_guard.py::test_"
 
 NO_NEWER_MEMBERSHIP = Edit(raft("raft"), "Raft._compare_memberships", "self.outdated.compare(node_id, report)", "False")
 NO_OUTDATED_LEADER = Edit(
-    raft("raft"), "Raft._admits_membership", "self.outdated.ignores_leader(node_id, message)", "False"
+    raft("raft"), "Raft._admits_membership", "self.outdated.ignores_leader(node_id, message.memberships)", "False"
 )
 
 MUTANTS = (

@@ -51,6 +51,6 @@ MUTANTS = (
         "succession_skips_the_audit_test",
         "the leadership moves to a node that cannot audit",
         Edit(_SUCCESSION, "Succession._find_advantage", "not progress.can_audit", "False"),
-        (unit("succession", "member_of_an_earlier_release_must_pass_an_audit_test"),),
+        (unit("succession", "successor_of_a_leader_that_cannot_audit_must_pass_an_audit_test"),),
     ),
 )

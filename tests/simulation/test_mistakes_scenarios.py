@@ -19,7 +19,6 @@ from support.virtual.replication_sim.world import api_path
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.rotation import key_term
-from holdfast.storage.feature_level import FeatureLevel
 
 
 async def check_london_is_told(world: MistakesWorld, by: Cluster) -> None:
@@ -445,16 +444,14 @@ def test_promoted_performance_secondary_lists_its_old_primary_once() -> None:
     run(scenario)
 
 
-@pytest.mark.parametrize("level", [FeatureLevel.V0_8, FeatureLevel.V0_9])
-def test_former_id_is_stored_only_from_level_8(level: FeatureLevel, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_remaining_entry_of_a_former_primary_stores_its_former_id() -> None:
     async def scenario(world: MistakesWorld) -> None:
         await make_old_primary_the_dr_secondary_of_its_performance_secondary(world)
         await promote(world, world.paris)
         await asyncio.sleep(5)
         (entry,) = world.paris.replication_state.secondaries
-        assert bool(entry.former_id) == (level is FeatureLevel.V0_9)
+        assert entry.former_id
 
-    monkeypatch.setattr("holdfast.cluster.seal.initialize.NEWEST_LEVEL", level)
     run(scenario)
 
 

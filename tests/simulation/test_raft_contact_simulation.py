@@ -29,12 +29,10 @@ def quiet() -> Iterator[None]:
 class Cluster:
     """Unsealed nodes that "a" leads. They have no removal guard, so only the loss of contact seals them."""
 
-    def __init__(self, names: str, released: str = "") -> None:
+    def __init__(self, names: str) -> None:
         self.fronts: dict[str, Front] = {}
         timing = Timing(disk_stall_s=0.5)
-        self.world = World(
-            0, initial=names, pool=names, limits=Limits(), timing=timing, released=released, on_start=self._started
-        )
+        self.world = World(0, initial=names, pool=names, limits=Limits(), timing=timing, on_start=self._started)
         self.world.run(3)
         for front in self.fronts.values():
             front.unseal()
@@ -158,10 +156,3 @@ def test_member_that_missed_a_removal_counts_the_current_voters() -> None:
     network.heal()
     network.separate("bc")
     assert cluster.find_unsealed_after_grace() == "bc"
-
-
-@pytest.mark.parametrize(("released", "unsealed"), [("c", "ab"), ("bc", "")])
-def test_earlier_release_neither_gives_nor_gets_contact(released: str, unsealed: str) -> None:
-    cluster = Cluster("abc", released)
-    cluster.stall()
-    assert cluster.find_unsealed_after_grace() == unsealed

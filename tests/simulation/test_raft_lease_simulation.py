@@ -49,7 +49,6 @@ class Life:
             limits=SMALL,
             clock_spread=CLOCK_SPREAD,
             on_start=self._started,
-            released="ab" if seed % 4 == 3 else "",
             tolerances_s=tolerances_s,
         )
         self._random = self.world.random
@@ -141,7 +140,7 @@ def test_no_election_during_leader_lease() -> None:
 @pytest.mark.slow
 @pytest.mark.exhaustive
 def test_no_election_during_leader_lease_with_mixed_timeouts() -> None:
-    """Every start draws another timeout. A tolerance of 0 is the timing of 0.2.0; `released` nodes are 0.1.0."""
+    """Every start draws another timeout."""
     reads = elections = 0
     for seed in range(LIVES // 2):
         life = Life(seed, MIXED_TOLERANCES_S)
@@ -162,7 +161,7 @@ def test_a_lease_as_long_as_the_configured_timeout_is_detected(monkeypatch: pyte
 
     monkeypatch.setattr(Raft, "_append_reply", promise_the_timeout)
     with pytest.raises(Violation):  # noqa: PT012 - any seed may detect it
-        for seed in range(0, LIVES, 2):  # without released nodes
+        for seed in range(0, LIVES, 2):
             Life(seed, MIXED_TOLERANCES_S).play()
 
 

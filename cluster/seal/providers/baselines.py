@@ -1,7 +1,6 @@
 """What the members' files declared when the leader last compared them. Only a change from that moves a provider.
 
-The record exists from feature level 6. It is apart from the providers' record, so that writing it conflicts with no
-command and starts no health check.
+The record is apart from the providers' record, so that writing it conflicts with no command and starts no health check.
 """
 
 import msgspec
@@ -9,7 +8,6 @@ import msgspec
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.storage.batch import Put
 from holdfast.storage.decoding import decode_after_format, encode_after_format
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keys import cluster_key
 
 BASELINES_KEY = cluster_key("seal/declared")
@@ -32,12 +30,6 @@ def encode(digests: dict[str, str]) -> Put:
     return Put(BASELINES_KEY, encode_after_format(Baselines(digests)))
 
 
-async def read_level(consensus: Consensus) -> FeatureLevel:
-    """Return the cluster's feature level."""
-    seal = await consensus.get(SEAL_KEY)
-    return level_of(None if seal is None else seal.value)
-
-
 async def load(consensus: Consensus) -> dict[str, str]:
     """Return the stored baselines. Raises Corruption."""
     record = await consensus.get(BASELINES_KEY)
@@ -52,7 +44,5 @@ async def prepare(consensus: Consensus, name: str, digest: str | None) -> tuple[
     Commit them with the providers' revision as a precondition. They can then overwrite only a baseline that changed no
     provider, which the leader records again.
     """
-    if await read_level(consensus) < FeatureLevel.V0_7:
-        return ()
     digests = {**await load(consensus), name: digest}
     return (encode({key: value for key, value in digests.items() if value is not None}),)

@@ -45,7 +45,7 @@ class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     enrolled_ms: int
     enrolled_by: str
     previous: tuple[PreviousWrap, ...] = ()
-    """The wraps that stay until every member has verified `wrap`, newest first. Needs feature level 6."""
+    """The wraps that stay until every member has verified `wrap`, newest first."""
 
     def list_wraps(self) -> list[ProviderRecord]:
         """Return a record for each wrap, in the order in which they are tried."""

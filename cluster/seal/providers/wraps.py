@@ -55,7 +55,6 @@ from holdfast.proto.errors import (
     NotFound,
 )
 from holdfast.storage.batch import Batch, Precondition, Put, Record
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import KEY_BYTES, Keyring
 from holdfast.storage.redacted import Redacted
 
@@ -143,10 +142,7 @@ class ProviderWraps:
         parameters = _checked(spec)
         providers = view.providers
         old = providers.find(spec.name)
-        if old is not None:
-            level = await baselines.read_level(self._consensus)
-            level.require(FeatureLevel.V0_7, "Moving a seal provider to another key")
-        elif len(providers.providers) >= PROVIDERS_MAX:
+        if old is None and len(providers.providers) >= PROVIDERS_MAX:
             raise FailedPrecondition(f"the maximum of {PROVIDERS_MAX} providers is reached: remove one first")
         binding = Binding(cluster_id=self._cluster_id, name=spec.name, type=spec.type)
         _ = self._seal.barrier  # raises Sealed before the provider is called

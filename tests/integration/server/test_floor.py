@@ -14,6 +14,7 @@ from support.released.below_floor import OLD_LEVEL, install_old
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
+from holdfast.client.replication import promote
 from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 
 pytestmark = pytest.mark.slow
@@ -196,5 +197,6 @@ def test_an_old_secondary_stops_a_fenced_primary_until_it_is_upgraded_and_can_th
             lambda: read(london, "sys/replication/dr/status")["secondaries"][0]["lag_entries"] == 0, "paris is current"
         )
         london.cluster.nodes[0].kill()
-        write(promoted, "sys/replication/dr/secondary/promote")
+        with paris.client() as client:
+            promote(client, paris.shares)
         assert (read(promoted, "sys/feature-level")["level"], get(promoted, "kept")) == (FLOOR_LEVEL, "new")

@@ -1,18 +1,17 @@
-"""The documented upgrade from each of the last two releases, under load, with workers and a performance secondary."""
+"""The documented upgrade from the last release, under load: with workers and a secondary, and with a leader kill."""
 
 import contextlib
 import threading
 from collections.abc import Iterator
-from functools import partial
 
 import pytest
 from support.processes.command import Holdfast
-from support.processes.running import Running, configure, eventually, running_cluster
-from support.released import RELEASES, install
+from support.processes.running import Running, assert_nothing_lost, configure, eventually, running_cluster
+from support.released import LAST_RELEASE, install
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
-from holdfast.storage.feature_level import NEWEST_LEVEL
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL
 
 PERFORMANCE = "sys/replication/performance"
 
@@ -61,9 +60,9 @@ def application(running: Running, name: str) -> Iterator[Application]:
     print(f"{name}: {3 * thread.rounds} requests")
 
 
-def use_release(release: str, cluster: LocalCluster) -> None:
+def use_release(cluster: LocalCluster) -> None:
     for node in cluster.nodes:
-        install(node, release)
+        install(node, LAST_RELEASE)
         configure(node, workers=1)
 
 
@@ -88,11 +87,10 @@ def upgrade(running: Running, node: LocalNode) -> None:
 @pytest.mark.slow
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("release", list(RELEASES)[-2:])
-def test_rolling_upgrade_with_workers_and_a_performance_secondary_fails_no_request(release: str) -> None:
+def test_rolling_upgrade_with_workers_and_a_performance_secondary_fails_no_request() -> None:
     with (
-        running_cluster(3, partial(use_release, release)) as primary,
-        running_cluster(3, partial(use_release, release)) as secondary,
+        running_cluster(3, use_release) as primary,
+        running_cluster(3, use_release) as secondary,
         primary.client() as london,
         secondary.client() as rome,
     ):
@@ -114,3 +112,47 @@ def test_rolling_upgrade_with_workers_and_a_performance_secondary_fails_no_reque
                     at_secondary.assert_progress()
             eventually(lambda: Holdfast(primary).run("operator feature-level raise").code == 0, "the level is raised")
             eventually(lambda: rome.logical.read("sys/feature-level").data["level"] == NEWEST_LEVEL, "rome follows")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_leader_kills_during_an_upgrade_and_the_way_back_lose_no_write() -> None:
+    def prepare(cluster: LocalCluster) -> None:
+        for node in cluster.nodes:
+            install(node, LAST_RELEASE)
+
+    with running_cluster(3, prepare) as running, running.client() as client:
+        writers = running.writers("load", 2)
+
+        def count_writes() -> int:
+            return sum(len(writer.latencies_s) - len(writer.failures) for writer in writers)
+
+        def kill_and_start(node: LocalNode, release: str | None) -> None:
+            node.kill()
+            target = count_writes() + 5
+            eventually(lambda: count_writes() >= target, "the other two nodes accept writes")
+            install(node, release)
+            running.restart([node])
+            await_leader(node)
+
+        def await_leader(node: LocalNode) -> None:
+            def leads() -> bool:
+                if running.cluster.leader() is not node:
+                    client.sys.step_down()
+                return running.cluster.leader() is node
+
+            eventually(leads, f"{node.node_id} leads")
+            target = count_writes() + 5
+            eventually(lambda: count_writes() >= target, f"{node.node_id} accepts writes")
+
+        # The first kill hits a leader of the last release, and the second one a leader of this build.
+        first, second, third = leader_last(running)[::-1]
+        kill_and_start(first, None)
+        kill_and_start(first, None)
+        kill_and_start(second, None)
+        kill_and_start(third, None)
+        assert client.logical.read("sys/feature-level").data["level"] == FLOOR_LEVEL
+
+        # The way back: a node of the last release opens its directory, and leads the others.
+        kill_and_start(third, LAST_RELEASE)
+        assert assert_nothing_lost(running, writers)

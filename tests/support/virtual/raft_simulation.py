@@ -93,7 +93,6 @@ class SimulationRun:
             timing=TIMES,
             clock_spread=CLOCK_SPREAD,
             hashed=hashed,
-            released=initial[: 1 + seed // 5 % len(initial)] if seed % 5 == 2 else "",
             tolerances_s=(0.0, 0.2, 0.7) if seed % 3 == 2 else (),
             on_start=self._started,
         )

@@ -19,7 +19,6 @@ from support.virtual.sim.checks import Checks, Violation, WatchedJournal, Watche
 from support.virtual.sim.contact import Contact
 from support.virtual.sim.disk import Worker
 from support.virtual.sim.network import Chance, Network, WorldLinks
-from support.virtual.sim.released import ReleasedRaft
 from support.virtual.sim.trace import Trace
 
 from holdfast.cluster.raft import membership, restore
@@ -102,7 +101,6 @@ class Process:
 class World:
     """Nodes, network, disks and time. `pool` names all nodes that may exist, `initial` the first members.
 
-    released: nodes that still run the released version; each may be upgraded at any restart.
     on_start: called for every new process.
     clock_spread: see CLOCK_SPREAD; 0 gives every node the world's time.
     tolerances_s: each start of a node draws its `Timing.silence_tolerance_s` from these.
@@ -120,7 +118,6 @@ class World:
         timing: Timing | None = None,
         clock_spread: float = 0.0,
         hashed: bool = False,
-        released: str = "",
         tolerances_s: Sequence[float] = (),
         on_start: Callable[[World, Process], None] = lambda _world, _process: None,
     ) -> None:
@@ -145,7 +142,6 @@ class World:
         self.bounds = Bounds(self)
         self.network = Network(self)
         self.may_stop = False
-        self.released = set(released)
         self.stopped: dict[str, Fatal] = {}
         self.refused: set[str] = set()
         self.death_in_install = 0.0
@@ -236,7 +232,7 @@ class World:
         if self.clock_spread:
             clock = Clock(self, begins_s=1000.0 * self.random.random(), rate=self.clock_rate())
         self.trace.note(node_id, "starts")
-        machine = self._version(name)(
+        machine = Raft(
             name,
             journal=WatchedJournal(self.checks, node_id, journal_store, initial=known),
             machine=WatchedMachine(self.checks, node_id, home.store),
@@ -279,12 +275,6 @@ class World:
         if not self.tolerances_s:
             return self.timing
         return replace(self.timing, silence_tolerance_s=self.random.choice(self.tolerances_s))
-
-    def _version(self, node_id: str) -> type[Raft]:
-        if node_id in self.released and self.now_s > BEGINS_S and self.random.random() < 0.5:
-            self.released.remove(node_id)
-            self.trace.count("node upgraded", node_id)
-        return ReleasedRaft if node_id in self.released else Raft
 
     def clock_rate(self) -> float:
         """Draw a clock rate."""

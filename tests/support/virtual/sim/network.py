@@ -9,8 +9,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from support.virtual.sim.released import ReleasedRaft
-
 from holdfast.cluster.raft.messages import MalformedMessage
 
 Process = World = Any  # of raft_world, which imports this module
@@ -167,9 +165,8 @@ class Network:
 
     def _exchange_greetings(self, dialler: Process, receiver: Process) -> None:
         """Both ends report their memberships, whether or not the receiver then accepts the session."""
-        if not any(isinstance(process.machine, ReleasedRaft) for process in (dialler, receiver)):
-            self._greet(dialler, receiver)
-            self._greet(receiver, dialler)
+        self._greet(dialler, receiver)
+        self._greet(receiver, dialler)
 
     def _greet(self, sender: Process, receiver: Process) -> None:
         def send() -> None:

@@ -18,7 +18,7 @@ EXPECTED = (
     "fault: seal", "fault: slow disks", "fault: stuck disk", "fault: suspended client", "late retry refused",
     "leadership handed over", "learner promoted", "log trimmed", "log truncated", "membership changed",
     "message blocked", "message dropped", "message duplicated", "message of an old session", "message reordered",
-    "node upgraded", "outcome unknown", "read answered", "read from a client's cache", "read under the lease",
+    "outcome unknown", "read answered", "read from a client's cache", "read under the lease",
     "refused by a sealed node", "sealed before the answer left", "sealed by an operator", "sealed: quorum lost",
     "sealed: stood still", "slow audit", "snapshot installed", "stale read answered", "state restored",
     "stopped by a failed sync", "sync failed", "unsealed", "write acknowledged", "write conflicted",

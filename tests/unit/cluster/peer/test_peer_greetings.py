@@ -26,6 +26,17 @@ async def test_greetings_arrive_in_both_directions_also_with_a_rejection(certs: 
         assert one.connected("node-2") is is_admitted
 
 
+@pytest.mark.parametrize("protocol", ["holdfast-raft/2", "holdfast-raft/3"])
+async def test_previous_and_next_release_each_find_their_protocol(certs: Certs, protocol: str) -> None:
+    context = certs.context("node-2", None)
+    context.set_alpn_protocols([protocol])
+    async with (
+        node(certs, "node-1", greeter=recording(b"one", []), allow=lambda *_: True) as one,
+        stranger(one.network.address, context, greets=False) as visitor,
+    ):
+        assert await visitor.frame() == b"one"
+
+
 async def test_release_with_only_the_old_protocol_gets_no_session_and_the_log_has_the_step(certs: Certs) -> None:
     dialled, dialling = certs.context("node-2", None, server=True), certs.context("node-2", None)
     for context in (dialled, dialling):

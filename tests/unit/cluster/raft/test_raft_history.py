@@ -11,7 +11,7 @@ from holdfast.cluster.raft.lineage import decode_opening, encode_opening
 from holdfast.cluster.raft.membership import Step
 from holdfast.cluster.raft.recent_peers import REPORTED_S
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel
+from holdfast.storage.feature_level import FLOOR_LEVEL, SEAL_KEY
 
 OTHER = History(b"o" * 16, FOUNDING_INDEX, committed=True)
 PROPOSED = History(b"p" * 16, FOUNDING_INDEX)
@@ -131,13 +131,12 @@ def test_node_without_the_id_gets_no_vote_and_is_not_followed(own: History, peer
     assert (reply.granted, reply.founded, node.machine.term) == (False, True, 1)
 
 
-def test_upgraded_cluster_gets_an_id_at_feature_level_4() -> None:
+def test_upgraded_cluster_gets_an_id() -> None:
     node = with_data(NO_HISTORY)
     node.lead()
-    for level in (FeatureLevel.V0_4, FeatureLevel.V0_5):
-        assert node.machine.log.history == NO_HISTORY
-        node.propose(put(SEAL_KEY, bytes([level])))
-        node.acknowledge("b")
+    assert node.machine.log.history == NO_HISTORY
+    node.propose(put(SEAL_KEY, bytes([FLOOR_LEVEL])))
+    node.acknowledge("b")
     node.acknowledge("b")
     assert node.machine.log.history.committed
 

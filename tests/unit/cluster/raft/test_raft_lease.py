@@ -1,9 +1,7 @@
 """The leader lease: vote holds, and reads without a quorum round."""
 
-import msgspec
 from support.virtual.raft_machine import SingleMachine, put
 
-from holdfast.cluster.raft.divergence import StateMark
 from holdfast.cluster.raft.lease import CLOCK_ERROR, lease_s
 from holdfast.cluster.raft.messages import (
     Append,
@@ -15,8 +13,6 @@ from holdfast.cluster.raft.messages import (
     TimeoutNow,
     Vote,
     VoteReply,
-    decode,
-    encode,
 )
 from holdfast.cluster.raft.timing import Timing
 from holdfast.proto.errors import Unavailable
@@ -198,33 +194,3 @@ def test_reads_without_leader_lease_need_quorum_round() -> None:
 
 
 # Versions
-
-
-class ReleasedReply(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """AppendReply as commit 4d218e3 has it."""
-
-    term: int
-    accepted: bool
-    index: int
-    rejected: int
-    stamp: int
-    eligible: bool
-    state: StateMark = StateMark()
-
-
-class ReleasedQuestion(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """ReadIndex as commit 4d218e3 has it."""
-
-    term: int
-    question: int
-
-
-def test_lease_messages_are_compatible_with_released_version() -> None:
-    reply = AppendReply(term=3, accepted=True, index=7, rejected=0, round=40, eligible=True, votes_held_ms=HELD_MS)
-    released = msgspec.msgpack.decode(encode(reply), type=ReleasedReply)
-    assert released == ReleasedReply(3, True, 7, 0, 40, True)
-    assert decode(msgspec.msgpack.encode(released)) == AppendReply(
-        term=3, accepted=True, index=7, rejected=0, round=40, eligible=True, votes_held_ms=0
-    )
-    question = msgspec.msgpack.decode(encode(ReadIndex(term=3, question=9, round=True)), type=ReleasedQuestion)
-    assert decode(msgspec.msgpack.encode(question)) == ReadIndex(term=3, question=9)

@@ -158,9 +158,8 @@ def test_recovery_makes_the_data_of_an_outdated_node_usable() -> None:
     assert (cluster["a"].outdated.state, cluster["a"].ready) == (Outdated.NO, True)
 
 
-@pytest.mark.parametrize("is_reported", [True, False], ids=["current", "release_0_8_0"])
 @pytest.mark.parametrize("terms_ahead", [0, 5])
-def test_members_ignore_a_leader_with_an_older_membership(is_reported: bool, terms_ahead: int) -> None:
+def test_members_ignore_a_leader_with_an_older_membership(terms_ahead: int) -> None:
     cluster, image = grow(with_learners=True)
     start_in_isolation(cluster, "a", image)
     last, term = cluster["a"].log.last, cluster.leader.term
@@ -174,13 +173,8 @@ def test_members_ignore_a_leader_with_an_older_membership(is_reported: bool, ter
         trim=0,
         quorum_age_ms=0,
         contacts=cluster["a"].log.configurations.current.contacts,
-        memberships=cluster["a"].outdated.report() if is_reported else None,
+        memberships=cluster["a"].outdated.report(),
     )
-    if not is_reported:  # its first probe, before its no-op
-        before = cluster["a"].log.at(last.index - 1)
-        probe = msgspec.structs.replace(
-            probe, prev_index=before.index, prev_term=before.term, prev_digest=before.digest
-        )
     for node_id in "bc":
         cluster.nodes[node_id].hear("a", probe)
         assert (cluster[node_id].term, cluster[node_id].leader_id) == (term, cluster.leader.node_id)

@@ -143,17 +143,17 @@ def test_outcome_of_a_transfer_is_logged(
     ]
 
 
-def test_member_of_an_earlier_release_must_pass_an_audit_test() -> None:
+def test_successor_of_a_leader_that_cannot_audit_must_pass_an_audit_test() -> None:
     node = SingleMachine()
     node.lead()
     tests = []
     node.machine.succession._test_audit = lambda names, on_tested: tests.append((names, on_tested))
-    node.machine.set_impaired(CLOCK, is_impaired=True)
+    node.machine.set_impaired(Impairment.AUDIT_FAILED, is_impaired=True)
 
     def is_appointed() -> bool:
         for _ in range(15):
             node.now_s += 0.1
-            node.acknowledge("b")  # without a fitness report
+            node.acknowledge("b")
             node.tick()
         return bool(node.take(TimeoutNow, "b"))
 

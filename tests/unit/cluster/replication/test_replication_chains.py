@@ -18,7 +18,6 @@ from holdfast.cluster.replication.receiver import StateChanged
 from holdfast.cluster.replication.records import Mode, Role
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
 
 def has(cluster: ReplicatingCluster, key: bytes, value: bytes | None) -> bool:
@@ -252,9 +251,6 @@ async def test_reapply_at_end_of_chain_waits_for_replication() -> None:
 @virtual
 async def test_a_replacement_does_not_stop_for_writes_that_it_retained_when_the_top_primary_changed() -> None:
     async with clusters("London", "Oslo", "Rome", "Milan") as (london, oslo, rome, milan):
-        leader = await london.leader()
-        raised = with_level(leader.state.get(SEAL_KEY).value, FeatureLevel.V0_3)  # timelines need it
-        await leader.propose(Batch(puts=(Put(SEAL_KEY, raised),)), timeout_s=1)
         await follow(oslo, london)
         await follow(rome, london, mode=Mode.PERFORMANCE)
         await follow(milan, rome)

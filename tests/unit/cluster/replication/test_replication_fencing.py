@@ -206,15 +206,6 @@ async def test_a_waiting_promotion_is_rejected_when_a_sibling_is_promoted_first(
 
 
 @virtual
-async def test_promotion_drops_fencing_setting_at_feature_level_1() -> None:
-    async with clusters("A", "B") as (a, b):
-        await copy(b, a)
-        await (await a.leading()).transitions.stop_writes_after(10)
-        await asyncio.sleep(5)
-        assert not (await (await b.leading()).transitions.promote(force=False)).stop_writes_after_s
-
-
-@virtual
 async def test_demoted_primary_with_long_fencing_timeout_can_be_promoted() -> None:
     async with clusters("A") as (a,):
         transitions = (await a.leading()).transitions

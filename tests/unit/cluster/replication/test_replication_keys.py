@@ -13,9 +13,8 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import key_policy, reencryption, retained_keyrings, retirement
 from holdfast.proto.errors import Corruption, Unavailable
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch, Put
+from holdfast.storage.batch import Batch
 from holdfast.storage.decoding import encode_after_format
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.transaction import Transaction
 
 REQUESTS_GONE_S = 20
@@ -235,22 +234,3 @@ async def test_secondary_reports_records_whose_key_was_lost_and_continues_receiv
         await london.put("shared/x", b"1")
         await paris.catch_up(london)
         assert await paris.get("shared/x") == b"1"
-
-
-@virtual
-async def test_a_primary_drops_no_term_while_its_secondaries_may_run_the_previous_release() -> None:
-    async with clusters("London", "Paris", keys=True) as (london, paris):
-
-        async def set_level(level: FeatureLevel) -> None:
-            seal = london.raft.state.get(SEAL_KEY)
-            assert seal is not None
-            await london.raft.propose(Batch(puts=(Put(SEAL_KEY, with_level(seal.value, level)),)), timeout_s=10)
-
-        await set_level(FeatureLevel.V0_2)
-        await paris.follow(london)
-        await london.set_policy(keep_terms=1)
-        await london.rotate()
-        await asyncio.sleep(LONGER_THAN_RETIREMENT_S)
-        assert london.terms == (1, 2)
-        await set_level(FeatureLevel.V0_3)
-        await until(lambda: london.terms == (2,), "London drops the term")

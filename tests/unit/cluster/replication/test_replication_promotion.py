@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Sequence
 from functools import partial
 
-import msgspec
 import pytest
 from support.virtual.clusters import clusters
 from support.virtual.clusters.replicating import (
@@ -19,10 +18,9 @@ from support.virtual.clusters.replicating import (
 from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import deletions, epochs, undo, unsent
-from holdfast.cluster.replication.records import Epoch, Filter, Mode, Promotion, Role
+from holdfast.cluster.replication.records import Epoch, Filter, Mode, Role
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
 PERFORMANCE = Mode.PERFORMANCE
 PAYMENTS = secret_key("payments")
@@ -144,19 +142,6 @@ def test_a_promotion_by_an_older_version_has_all_shared_data_retained() -> None:
     ours = (Epoch(1, "a"),)
     fork = epochs.find_fork(ours, (*ours, Epoch(2, "b", 7)), PERFORMANCE)
     assert fork == epochs.Fork("b", 7, epochs.ALL_SHARED)
-
-
-def test_promotion_with_gaps_makes_older_version_retain_all_data() -> None:
-    class ReleasedEpoch(msgspec.Struct, array_like=True):
-        number: int
-        id: str
-        after: int = 0
-
-    history = (Epoch(1, "a"), Epoch(2, "b", 7, Promotion(7, 1, 1)), Epoch(3, "c", 9, Promotion(9, 2, 2, (PAYMENTS,))))
-    announced = epochs.for_announcement(history)
-    released = msgspec.msgpack.decode(msgspec.msgpack.encode(announced), type=list[ReleasedEpoch])
-    assert [epoch.after for epoch in released] == [0, 0, 0]
-    assert epochs.find_fork(history[:1], announced, PERFORMANCE) == epochs.Fork("c", 7, (PAYMENTS,), 1, 1)
 
 
 @virtual
@@ -405,16 +390,10 @@ async def test_a_deletion_stays_in_the_journal_until_the_dr_secondary_of_a_perfo
         assert not has(paris, "common")
 
 
-@pytest.mark.parametrize(("level", "expected"), [(FeatureLevel.V0_7, []), (FeatureLevel.V0_8, [secret_key("new")])])
-def test_only_records_created_after_the_fork_are_retained_as_new(level: FeatureLevel, expected: list[bytes]) -> None:
-    virtual(partial(check_created, level, expected))()
-
-
-async def check_created(level: FeatureLevel, expected: list[bytes]) -> None:
+@virtual
+async def test_only_records_created_after_the_fork_are_retained_as_new() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
-        seal = with_level(a.nodes["a"].state.get(SEAL_KEY).value, level)
-        await (await a.leader()).propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
         for name in ("sent", "recreated"):
             await a.write(name, b"1")
         await wait_in_sync(b, a)
@@ -426,4 +405,4 @@ async def check_created(level: FeatureLevel, expected: list[bytes]) -> None:
         await (await b.leading()).transitions.promote(force=False)
         a.world.cut = set()
         await wait_in_sync(a, b)
-        assert [key for part in unsent.kept(a.nodes["a"].state) for key in part.created] == expected
+        assert [key for part in unsent.kept(a.nodes["a"].state) for key in part.created] == [secret_key("new")]

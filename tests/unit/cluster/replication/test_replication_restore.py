@@ -11,13 +11,14 @@ from support.virtual.clusters.replicating import copy, until, wait_in_sync
 from support.virtual.keyed_restores import force_restore, restore, save
 from support.virtual.virtual_time import virtual
 
-from holdfast.cluster.replication import receiver
+from holdfast.cluster.replication import receiver, wire
 from holdfast.cluster.replication.records import Filter, Mode, ReplicationState
+from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
-from holdfast.proto.errors import Conflict, FailedPrecondition, PermissionDenied, Unavailable
+from holdfast.proto.errors import Conflict, PermissionDenied, Unavailable
 from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+from holdfast.storage.feature_level import FLOOR_LEVEL, NEWEST_LEVEL, SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.keys import frame
 
 
@@ -102,22 +103,17 @@ async def test_a_restore_into_a_new_cluster_keeps_the_secondaries_of_the_snapsho
 
 
 @virtual
-async def test_at_feature_level_1_a_forced_restore_that_undoes_a_revocation_is_rejected(tmp_path: Path) -> None:
+async def test_a_forced_restore_from_level_1_revives_no_revoked_secondary_and_ends_batch_tokens(tmp_path: Path) -> None:
     async with clusters("London", "Paris", keys=True) as (london, paris):
-        await set_level(london, FeatureLevel.V0_2)
         await paris.follow(london)
+        await set_level(london, FeatureLevel.V0_2)
         file = await save(london)
+        await set_level(london, NEWEST_LEVEL)
         await revoke(london, "Paris")
         await london.drop_old_terms()
-        with pytest.raises(FailedPrecondition, match=r"revoked cluster \(Paris\) needs feature level 2"):
-            await force_restore(london, file, tmp_path)
-        await set_level(london, FeatureLevel.V0_3)
         await force_restore(london, file, tmp_path)
-        assert state_of(london).secondaries == ()
+        assert (state_of(london).secondaries, london.raft.state.feature_level) == ((), FLOOR_LEVEL)
         await london.restart()
-        await asyncio.sleep(10)
-        assert london.seal.barrier.keyring.oldest_token_term == 0, "the snapshot's level does not allow that field"
-        await set_level(london, FeatureLevel.V0_3)
         await until(lambda: london.seal.barrier.keyring.oldest_token_term, "the batch tokens are invalidated")
 
 
@@ -148,20 +144,20 @@ async def test_local_records_of_restored_secondary_keep_revision() -> None:
         assert rome.raft.state.revision(rome.seal.barrier.physical("local/token")) > 0
 
 
-async def promote_at_level_1(london: KeyedCluster, paris: KeyedCluster) -> None:
+async def promote_at_the_floor(london: KeyedCluster, paris: KeyedCluster) -> None:
     """Promote Paris, which has missed that London raised the level."""
-    await set_level(london, FeatureLevel.V0_2)
+    await set_level(london, FLOOR_LEVEL)
     await paris.follow(london)
     await london.hears_from_secondaries()
     paris.disconnect(london)
-    await set_level(london, FeatureLevel.V0_3)
+    await set_level(london, NEWEST_LEVEL)
     await paris.promote()
 
 
 @virtual
 async def test_feature_level_is_lowered_only_after_copy_is_final(monkeypatch: pytest.MonkeyPatch) -> None:
     async with clusters("London", "Paris", keys=True) as (london, paris):
-        await promote_at_level_1(london, paris)
+        await promote_at_the_floor(london, paris)
         await paris.put("shared/x", b"of Paris")
         commit, levels = receiver.Receiver.commit, set()
 
@@ -172,32 +168,51 @@ async def test_feature_level_is_lowered_only_after_copy_is_final(monkeypatch: py
         monkeypatch.setattr(receiver.Receiver, "commit", recording)
         paris.reconnect(london)
         await london.catch_up(paris)
-        assert levels == {(False, FeatureLevel.V0_3), (True, FeatureLevel.V0_2)}
-
-
-@virtual
-async def test_feature_level_is_not_lowered_while_keyring_link_needs_it() -> None:
-    async with clusters("London", "Paris", keys=True) as (london, paris):
-        await promote_at_level_1(london, paris)
-        await london.rotate_root_key()
-        paris.reconnect(london)
-        await until(lambda: "update-primary" in london.parts["a"].receiver.progress.trouble, "London needs a token")
-        await revoke(paris, state_of(paris).secondaries[0].id)
-        await london.follow(paris)
-        assert [cluster.raft.state.feature_level for cluster in (london, paris)] == [2, 1]
+        assert levels == {(False, NEWEST_LEVEL), (True, FLOOR_LEVEL)}
 
 
 @virtual
 async def test_a_secondary_above_the_level_of_its_primary_writes_no_shared_data() -> None:
     async with primary_and_secondary() as (primary, secondary):
-        await set_level(primary.cluster, FeatureLevel.V0_2)
+        await set_level(primary.cluster, FLOOR_LEVEL)
         await secondary.catch_up(primary)
         await asyncio.sleep(2)
         with pytest.raises(Unavailable, match="feature-level raise"):
             await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
-        await set_level(primary.cluster, max(FeatureLevel))
+        await set_level(primary.cluster, NEWEST_LEVEL)
         await asyncio.sleep(2)
         await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
+
+
+@pytest.mark.parametrize("mode", Mode)
+@virtual
+async def test_a_secondary_takes_no_change_and_no_copy_from_a_primary_below_the_floor(mode: Mode) -> None:
+    async with clusters("London", "Paris", keys=True) as (london, paris):
+        await paris.follow(london, mode)
+        await set_level(london, FeatureLevel(FLOOR_LEVEL - 1))
+        await london.put("shared/x", b"withheld")
+        key = london.seal.barrier.physical("shared/x")
+        for needs_copy in (False, True):
+            if needs_copy:
+                await london.restore(await london.snapshot())
+            await asyncio.sleep(5)
+            assert "upgrade the primary" in paris.parts["a"].receiver.progress.trouble
+            assert (paris.raft.state.get(key), paris.raft.state.feature_level) == (None, NEWEST_LEVEL)
+        await set_level(london, FLOOR_LEVEL)
+        await until(lambda: paris.raft.state.get(key), "replication resumes")
+
+
+@virtual
+async def test_a_secondary_asks_for_the_level_before_its_first_write_to_the_primary() -> None:
+    async with clusters("London", "Rome", keys=True) as (london, rome):
+        await rome.follow(london, Mode.PERFORMANCE)
+        await set_level(london, FeatureLevel(FLOOR_LEVEL - 1))
+        following, key = state_of(rome), london.seal.barrier.physical("shared/x")
+        primary = RemotePrimary(rome.world.ends["Rome", "a"], following.primary, rome.runtime("a").rng)
+        write = wire.Propose(following.secondary_id, following.epoch.id, Batch(puts=(Put(key, b"new format"),)), 1000)
+        with pytest.raises(PrimaryError, match="upgrade the primary"):
+            await primary.ask(wire.PROPOSE, write, wire.Proposed)
+        assert london.raft.state.get(key) is None
 
 
 @virtual

@@ -12,8 +12,6 @@ from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import Corruption, FailedPrecondition
 from holdfast.server.replication.revocation import revoke_secondary
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.keyring import Keyring
 
 
@@ -150,17 +148,3 @@ async def test_the_new_key_is_not_encrypted_to_a_cluster_that_a_disconnected_sec
         await london.rotate_root_key()
         with pytest.raises(Corruption):
             milan.seal.open_keyring(london.shared_keyring)
-
-
-@virtual
-async def test_at_feature_level_1_a_revocation_warns_and_writes_no_new_format() -> None:
-    async with clusters("London", "Paris", keys=True) as (london, paris):
-        seal = with_level(london.raft.state.values([SEAL_KEY])[0] or b"", FeatureLevel.V0_2)
-        await london.raft.propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
-        await paris.follow(london)
-        before = london.shared_keyring
-        [warning] = await revoke(london, "Paris")
-        assert "feature level 1" in warning
-        assert (standing(london).secondaries, london.shared_keyring) == ((), before)
-        with pytest.raises(FailedPrecondition, match="needs feature level 2"):
-            await london.rotate_root_key()

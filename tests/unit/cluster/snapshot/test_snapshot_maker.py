@@ -17,8 +17,7 @@ from holdfast.cluster.raft.state_machine import _META, DATA, AppliedMeta, StateM
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import SEAL_KEY
 from holdfast.cluster.snapshot.save import SLICE_RECORDS, Pacer, SnapshotMaker
-from holdfast.proto.snapshot_file import FORMAT, MAGIC, STREAMED_FORMAT, SnapshotDamaged, SnapshotReader
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.proto.snapshot_file import MAGIC, STREAMED_FORMAT, SnapshotDamaged, SnapshotReader
 
 RECORDS = 10 * SLICE_RECORDS
 
@@ -47,20 +46,20 @@ class State:
         monkeypatch.setattr(MemoryStore, "scan", count_reads)
         monkeypatch.setattr(Pacer, "took", count_pause)
 
-    async def fill(self, level: FeatureLevel) -> None:
+    async def fill(self) -> None:
         async with open_node() as (consensus, _, _):
             seal = await consensus.get(SEAL_KEY)
         assert seal is not None
         self.records = {b"s%05d" % number: secrets.token_bytes(20) for number in range(RECORDS - 1)}
-        self.records[SEAL_KEY] = bytes([level]) + seal.value[1:]
+        self.records[SEAL_KEY] = seal.value
         self.home.store.write([(_META, msgspec.msgpack.encode(AppliedMeta()))])
         self.home.store.write([(DATA + key, bytes(8) + value) for key, value in self.records.items()])
 
     async def copy_state(self) -> CopiedState:
         return CopiedState(StateMachine(self.home.store).applied, Configuration(), self.home.copy())
 
-    async def save(self, format_max: int = STREAMED_FORMAT) -> bytes:
-        return b"".join([part.data async for part in self.maker.make(format_max)])
+    async def save(self) -> bytes:
+        return b"".join([part.data async for part in self.maker.make()])
 
 
 @pytest.fixture
@@ -69,42 +68,21 @@ def state(monkeypatch: pytest.MonkeyPatch) -> State:
 
 
 async def test_the_first_bytes_are_sent_before_any_record_is_read(state: State) -> None:
-    await state.fill(FeatureLevel.V0_3)
+    await state.fill()
     async with aclosing(state.maker.make()) as parts:
         assert (await anext(parts)).data.startswith(MAGIC)
         assert state.read == 0
 
 
-@pytest.mark.parametrize(
-    ("level", "format_max", "file_format", "passes"),
-    [
-        (FeatureLevel.V0_3, STREAMED_FORMAT, STREAMED_FORMAT, 1),
-        (FeatureLevel.V0_3, 0, FORMAT, 2),
-        (FeatureLevel.V0_2, STREAMED_FORMAT, FORMAT, 2),
-    ],
-)
-async def test_the_state_is_read_once_unless_a_released_version_may_read_the_file(
-    state: State, level: FeatureLevel, format_max: int, file_format: int, passes: int
-) -> None:
-    await state.fill(level)
-    file = await state.save(format_max)
-    assert (int.from_bytes(file[len(MAGIC) : len(MAGIC) + 2]), state.read) == (file_format, passes * RECORDS)
+async def test_the_state_is_read_once(state: State) -> None:
+    await state.fill()
+    file = await state.save()
+    assert (int.from_bytes(file[len(MAGIC) : len(MAGIC) + 2]), state.read) == (STREAMED_FORMAT, RECORDS)
     assert dict(SnapshotReader(io.BytesIO(file)).records()) == state.records
 
 
-async def test_both_formats_report_the_same_totals(state: State) -> None:
-    await state.fill(FeatureLevel.V0_3)
-    totals = []
-    for file_format in (FORMAT, STREAMED_FORMAT):
-        reader = SnapshotReader(io.BytesIO(await state.save(file_format)))
-        reader.verify()
-        totals.append((reader.metadata.records, reader.metadata.content_bytes, reader.metadata.content_sha256))
-    assert totals[0] == totals[1]
-    assert sum(totals[1][0].values()) == RECORDS
-
-
 async def test_a_streamed_file_with_a_missing_part_is_rejected(state: State) -> None:
-    await state.fill(FeatureLevel.V0_3)
+    await state.fill()
     parts = [part.data async for part in state.maker.make()]
     for missing in range(len(parts)):
         with pytest.raises(SnapshotDamaged):
@@ -112,7 +90,7 @@ async def test_a_streamed_file_with_a_missing_part_is_rejected(state: State) -> 
 
 
 async def test_reading_pauses_only_while_requests_wait(state: State) -> None:
-    await state.fill(FeatureLevel.V0_3)
+    await state.fill()
     await state.save()
     assert state.pauses == 0
     state.requests_waiting = True

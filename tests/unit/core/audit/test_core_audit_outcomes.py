@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-import msgspec
 import pytest
 from support.node.audit_lines import audit_caller
 from support.node.audit_search import audited_node, rule
@@ -20,14 +19,13 @@ from support.node.workers import node_with_workers
 
 from holdfast.core.audit import AuditBroker, AuditEntry
 from holdfast.core.audit_search import log_files, scanner, unanswered
-from holdfast.core.audit_search.messages import Filter, GapReason, Query, Result, ScanJob, shift
+from holdfast.core.audit_search.messages import Filter, Query, Result, ScanJob, shift
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import Corruption, HoldfastError, NotFound
-from holdfast.server.audit import search as peers_module
 
 START = "2027-01-01T00:00:00.000000000Z"
 VALUE = {"data": {"a": 1}}
@@ -188,20 +186,6 @@ def test_scanner_reports_each_request_once(tmp_path: Path, monkeypatch: pytest.M
     while page := scan(limit=25, before=(found[-1].time, found[-1].id) if found else None).entries:
         found += page
     assert [(entry.time, entry.path, entry.display_name, entry.outcome) for entry in found] == expected
-
-
-async def test_search_between_releases_with_three_and_four_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
-    query = Query(filter=Filter(), start=START, end=shift(START, 60), interval_s=60)
-    local = mock.Mock(search=mock.AsyncMock(return_value=Result(buckets={0: [1, 2, 3, 4]}, has_unanswered=True)))
-    peers = peers_module.SearchPeers(local, mock.Mock(), list, mock.Mock())
-    released_call = msgspec.msgpack.encode({"device_uuid": "u", "query": query, "timeout_s": 1.0})
-    assert msgspec.msgpack.decode(await peers._serve("n2", released_call), type=Result).buckets == {0: [1, 2, 7]}
-
-    released_reply = msgspec.msgpack.encode({"buckets": {0: [1, 2, 3]}})
-    monkeypatch.setattr(peers_module, "call_member", mock.AsyncMock(return_value=released_reply))
-    result = await peers.search("n2", "u", query, 1.0)
-    assert result.buckets == {0: [1, 2, 3, 0]}
-    assert [(gap.node, gap.reason) for gap in result.gaps] == [("n2", GapReason.OLDER_RELEASE)]
 
 
 async def test_first_write_after_a_device_is_enabled_outlives_its_caller(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from support.virtual.virtual_time import virtual
 from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.runtime import Runtime
-from holdfast.proto.errors import Unavailable, Unimplemented
+from holdfast.proto.errors import Unavailable
 from holdfast.server.clock.agreement import REPORT_VALID_S, Agreement, ClockAgreement
 from holdfast.server.clock.purge_hold import Hold, PurgeHold
 from holdfast.server.clock.sync import ClockSync
@@ -141,18 +141,6 @@ async def test_the_leader_uses_its_own_clock_and_shows_recent_reports() -> None:
     members.elect("b")
     await members.syncs["a"].step()
     assert [members.ahead_s(name) for name in "ab"] == [-120, -120]
-
-
-@virtual
-async def test_a_follower_of_an_older_release_serves_with_its_own_clock() -> None:
-    members = Members(a=0, b=-120, old=0)
-    follower = members.syncs["b"]
-    members.elect("a")
-    await follower.step()
-    members.elect("old")
-    members.failure = Unimplemented("no such call")
-    await asyncio.gather(follower.wait_until_set(5), follower.step())
-    assert (members.ahead_s("b"), follower.skew_ms("b")) == (-120, None)
 
 
 def test_paused_leader_waits_for_new_reports_before_it_trusts_its_own_clock() -> None:

@@ -132,45 +132,10 @@ async def test_unexpected_leader_error_has_unknown_outcome() -> None:
             await forwarder.forward(leader_id, Request(operation=Operation.UPDATE, path="secret/data/a"))
 
 
-async def test_a_released_leader_receives_a_request_without_ignore_unknown() -> None:
-    board, served = Switchboard(), list[Request]()
-
-    async def released_leader(caller: str, payload: bytes) -> bytes:
-        request = decode_request(payload, forwarded_by=caller)
-        if request.ignore_unknown:
-            raise InvalidArgument("a forwarded request has an unknown form; do the nodes run one version?")
-        served.append(request)
-        return response_codec.encode(Response())
-
-    board.port("node-1").serve(CORE_REQUEST, released_leader)
-    forwarder = PeerForwarder(board.port("node-2"), Metrics(version="test"))
-    await forwarder.forward("node-1", Request(operation=Operation.UPDATE, path="secret/data/a", ignore_unknown=True))
-    assert len(served) == 1
-
-
-@pytest.mark.parametrize(
-    ("has_auth_plugins", "leader", "expected"),
-    [(True, "released", ()), (False, "released", ("PEM",)), (True, "current", ("PEM",))],
-)
-async def test_the_plugins_of_a_released_leader_receive_no_unverified_certificate(
-    has_auth_plugins: bool, leader: str, expected: tuple[str, ...]
-) -> None:
-    board, served = Switchboard(), list[Request]()
-
-    async def handle(request: Request) -> Response:
-        served.append(request)
-        return Response()
-
-    async def released_leader(caller: str, payload: bytes) -> bytes:
-        if "unverified" in msgspec.msgpack.decode(payload):
-            raise InvalidArgument("a forwarded request has an unknown form; do the nodes run one version?")
-        return response_codec.encode(await handle(decode_request(payload, forwarded_by=caller)))
-
-    board.port("released").serve(CORE_REQUEST, released_leader)
-    serve_forwarded(board.port("current"), handle, handle, lambda _error: None)
-    forwarder = PeerForwarder(board.port("node-2"), Metrics(version="test"), has_auth_plugins=has_auth_plugins)
-    await forwarder.forward(leader, Request(operation=Operation.UPDATE, path="auth/acme/login", certificates=("PEM",)))
-    assert [request.certificates for request in served] == [expected]
+def test_a_request_that_0_9_0_marks_as_unverified_is_accepted() -> None:
+    request = Request(operation=Operation.UPDATE, path="auth/acme/login", certificates=("PEM",))
+    marked = msgspec.msgpack.decode(encode_request(request)) | {"unverified": True}
+    assert decode_request(msgspec.msgpack.encode(marked), forwarded_by="n").certificates == ("PEM",)
 
 
 def test_an_envelope_does_not_show_its_token() -> None:

@@ -18,8 +18,7 @@ from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import SealSettings
 from holdfast.server.seal.provider_enrolment import REST_S, VERSION_INTERVAL_S_MIN
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+from holdfast.storage.batch import Batch
 
 PROVIDER = "sys/seal-provider/kms"
 OLD = declare("awskms", {"key_id": "old"})
@@ -45,11 +44,10 @@ async def remove(site: Site) -> None:
     await site.cluster.request("delete", PROVIDER, token=site.token)
 
 
-async def set_level(site: Site, level: FeatureLevel) -> None:
-    """Store a feature level, and no baselines, as in an upgraded cluster."""
+async def delete_baselines(site: Site) -> None:
+    """Leave the cluster without baselines, as after an upgrade from a release before 0.7.0."""
     consensus = site.cluster.running_node().consensus.instrumented
-    seal = Put(SEAL_KEY, with_level((await consensus.get(SEAL_KEY)).value, level))
-    await site.cluster.run(consensus.propose(Batch(puts=(seal,), deletes=(BASELINES_KEY,)), timeout_s=5))
+    await site.cluster.run(consensus.propose(Batch(deletes=(BASELINES_KEY,)), timeout_s=5))
 
 
 def make_value(parameter: Parameter, word: str) -> str:
@@ -101,7 +99,7 @@ def test_sealed_node_finds_the_old_key_at_the_files_location() -> None:
 def test_key_that_fails_its_test_is_reported_and_not_stored() -> None:
     async def scenario(services: KeyServices, site: Site) -> None:
         services.disabled.add("new")
-        await set_level(site, FeatureLevel.V0_7)
+        await delete_baselines(site)
         await services.restart(site, seal=NEW)
         with pytest.raises(FailedPrecondition, match="failed its test"):
             await site.write(f"{PROVIDER}/apply")
@@ -257,13 +255,8 @@ def test_removed_provider_returns_when_it_is_declared_again() -> None:
 
 def test_difference_from_before_the_upgrade_waits_for_confirmation() -> None:
     async def scenario(services: KeyServices, site: Site) -> None:
-        await set_level(site, FeatureLevel.V0_6)
+        await delete_baselines(site)
         await services.restart(site, seal=NEW)
-        assert await settle(site) == ["kms (key_id)"]
-        with pytest.raises(FailedPrecondition, match="needs feature level 6"):
-            await site.write(f"{PROVIDER}/apply")
-        assert await site.cluster.running_node().consensus.instrumented.get(BASELINES_KEY) is None
-        await set_level(site, FeatureLevel.V0_7)
         assert await settle(site) == ["kms (key_id)"]
         await site.write(f"{PROVIDER}/apply")
         assert await settle(site) == []
@@ -272,13 +265,9 @@ def test_difference_from_before_the_upgrade_waits_for_confirmation() -> None:
     run_declared(scenario, OLD)
 
 
-def test_new_key_version_is_reported_below_level_6_and_then_adopted() -> None:
+def test_new_key_version_is_adopted() -> None:
     async def scenario(services: KeyServices, site: Site) -> None:
-        await set_level(site, FeatureLevel.V0_6)
         services.versions.append(2)
-        await asyncio.sleep(VERSION_INTERVAL_S_MIN)
-        assert await settle(site) == ["kms (key version)"]
-        await set_level(site, FeatureLevel.V0_7)
         await asyncio.sleep(VERSION_INTERVAL_S_MIN)
         assert await settle(site) == []
         services.versions.remove(1)

@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Any
 from unittest import mock
 
-import msgspec
 import pytest
 from support.sample_plugins.damaging_engine import GARBAGE, find_paths
 from support.virtual.simulated_sites import DR, PERFORMANCE, Site, create_members, run_sites
@@ -27,9 +26,8 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
     Unavailable,
-    Unimplemented,
 )
-from holdfast.server.members.member_status import STATUS_CALL, MemberStatus
+from holdfast.server.members.member_status import STATUS_CALL
 from holdfast.storage.transaction import Transaction
 
 RAFT = "sys/storage/raft"
@@ -327,12 +325,15 @@ def test_follower_whose_calls_to_the_leader_hang_reports_it_and_stays_ready() ->
     run_sites(scenario, 3, create=create_members)
 
 
-def test_single_failure_load_and_an_earlier_release_break_no_link() -> None:
+def test_single_failure_and_load_break_no_link() -> None:
     async def scenario(leader: Site, follower: Site) -> None:
-        errors = [Unavailable("stall"), Overloaded("full"), Unimplemented("old"), Unavailable("stall")]
+        errors = [Unavailable("stall"), Overloaded("full"), None, Unavailable("stall")]
+        serve = leader.cluster.running_node().endpoint.member_handlers[STATUS_CALL]
 
-        async def reply(_caller: str, _payload: bytes) -> bytes:
-            raise errors.pop(0) if errors else Unimplemented("old")
+        async def reply(caller: str, payload: bytes) -> bytes:
+            if errors and (error := errors.pop(0)):
+                raise error
+            return await serve(caller, payload)
 
         leader.cluster.running_node().endpoint.member_handlers[STATUS_CALL] = reply
         for _ in range(30):
@@ -341,8 +342,3 @@ def test_single_failure_load_and_an_earlier_release_break_no_link() -> None:
         assert not errors
 
     run_sites(scenario, 2, create=create_members)
-
-
-def test_unsealed_member_of_an_earlier_release_counts_as_ready() -> None:
-    reply = msgspec.msgpack.encode({"sealed": False, "version": "0.4.0"})
-    assert not msgspec.msgpack.decode(reply, type=MemberStatus).unready_reason
