@@ -48,6 +48,16 @@ CORRECTED: dict[Parameter, str] = {
 }
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
 
+KEEPS_OMITTED = {
+    "aws/config/root",
+    "azure/config",
+    "ldap/config",
+    "pki/issuer/sample",
+    "sys/quotas/config",
+    "sys/quotas/rate-limit/sample",
+}
+"""The routes whose write keeps some omitted parameters that the last release resets, as the change log says."""
+
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -80,7 +90,8 @@ def compare_writes(nodes: NodePair, is_selected: Callable[[Parameter], bool]) ->
     new = nodes.new_parameters()
     results = {}
     for write in nodes.writes(lambda parameter: parameter in new or is_selected(parameter)):
-        for body in write.bodies:
+        setting, _, clearing = write.bodies
+        for body in (setting, clearing) if write.parameter.route in KEEPS_OMITTED else write.bodies:
             before, now = nodes.send("POST", write.path, body)
             if not before.ok:
                 break
