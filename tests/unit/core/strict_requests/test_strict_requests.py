@@ -31,18 +31,11 @@ async def strict_node(**settings: Any) -> CoreNode:
 
 
 class WiredPair(Pair):
-    """Encodes what its members send each other, as nodes do. sent, returned: the messages."""
-
-    def __init__(self, **leader_settings: Any) -> None:
-        super().__init__(**leader_settings)
-        self.sent: list[bytes] = []
-        self.returned: list[bytes] = []
+    """Encodes what its members send each other, as nodes do."""
 
     async def forward(self, leader_id: str, request: Request) -> Response:
-        self.sent.append(encode_request(request))
-        response = await super().forward(leader_id, decode_request(self.sent[-1], forwarded_by="node-2"))
-        self.returned.append(response_codec.encode(response))
-        return response_codec.decode(self.returned[-1])
+        response = await super().forward(leader_id, decode_request(encode_request(request), forwarded_by="node-2"))
+        return response_codec.decode(response_codec.encode(response))
 
 
 async def test_setting_is_off_until_a_root_token_turns_it_on() -> None:
