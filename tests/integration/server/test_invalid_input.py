@@ -13,12 +13,11 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 
 import grpc
 import pytest
-from support.processes.running import Running, eventually, eventually_passes, running_cluster
+from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client import TlsFailed, errors
 from holdfast.client.local import LocalCluster
@@ -192,9 +191,9 @@ def test_peer_certificate_of_non_member_is_rejected(running: Running) -> None:
     context = ssl.create_default_context(cafile=str(running.cluster.ca_file))
     context.check_hostname = False
     context.load_cert_chain(certs / "stranger.crt", certs / "stranger.key")
-    context.set_alpn_protocols(["holdfast-raft/2"])
-    for node in running.cluster.nodes:  # during an election, a node accepts members that its log does not list yet
-        eventually_passes(partial(assert_closed_by_peer, node.cluster_port, context), f"{node.node_id} rejects it")
+    context.set_alpn_protocols(["holdfast-call/1"])
+    for node in running.cluster.nodes:
+        assert_closed_by_peer(node.cluster_port, context)
 
 
 @pytest.mark.slow
