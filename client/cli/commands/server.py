@@ -42,10 +42,9 @@ from holdfast.common.file_kinds import is_file
     "--dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token."
 )
 @click.option("--dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
-@click.option("--dev-vault-mode", is_flag=True, default=None, help="With -dev: =false turns Vault mode off.")
+@click.option("--dev-vault-mode/--no-dev-vault-mode", default=None, help="With -dev: =false turns Vault mode off.")
 @click.option(
-    "--dev-strict-rules",
-    is_flag=True,
+    "--dev-strict-rules/--no-dev-strict-rules",
     default=None,
     help="With -dev: =false selects Vault's rules for lists and templates.",
 )

@@ -97,7 +97,7 @@ def check_template_history(node: Node, encoded: str) -> None:
 
 
 def check_settings(node: Node) -> None:
-    assert "listing_visibility" not in node.read("sys/mounts/shards/tune"), "omit_unset has no effect"
+    assert node.read("sys/config/vault-mode")["enabled"], "the record with `omits_unset` was not read"
     assert node.rejects("GET", "totp/code/off"), "a disabled TOTP key works"
 
 
