@@ -22,11 +22,9 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.storage.feature_level import FeatureLevel
 
 REENCODE = """
-import sys, msgspec
-from holdfast.cluster.replication import records, wire
+import pkgutil, sys, msgspec
 def reencode(name, data):
-    module = wire if hasattr(wire, name) and not hasattr(records, name) else records
-    return msgspec.msgpack.encode(module.decode(data, getattr(module, name)))
+    return msgspec.msgpack.encode(msgspec.msgpack.decode(data, type=pkgutil.resolve_name(name)))
 samples = msgspec.msgpack.decode(sys.stdin.buffer.read())
 sys.stdout.buffer.write(msgspec.msgpack.encode([reencode(*sample) for sample in samples]))
 """
@@ -53,7 +51,8 @@ class Capture:
 
     def _recording(self, decode: Any) -> Any:
         def record(data: bytes, form: type, *more: Any) -> Any:
-            decoded = self.samples[form.__name__, bytes(data)] = decode(data, form, *more)
+            decoded = decode(data, form, *more)
+            self.samples[f"{form.__module__}:{form.__name__}", msgspec.msgpack.encode(decoded)] = decoded
             return decoded
 
         return record
@@ -118,5 +117,5 @@ def test_last_release_drops_only_optional_fields_at_its_level(monkeypatch: pytes
     capture = Capture(monkeypatch)
     run(miss_two_promotions)
     run(replace_performance_secondary)
-    assert {name for name, _ in capture.samples} >= {"Bookmark", "Pulled", "Supersede"}
+    assert {type(sample).__name__ for sample in capture.samples.values()} >= {"Bookmark", "Pulled", "Supersede"}
     assert capture.dropped_by_release() == IGNORED_FIELDS
