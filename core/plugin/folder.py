@@ -25,6 +25,11 @@ class Folder[R: Record]:
     label = ""
     """The title of the list; see `PathSpec.label`."""
 
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        if "shown" in vars(cls):  # ignoring it would disclose the fields that it hides
+            raise TypeError(f"{cls.__name__}.shown would never be called: rename it to to_response")
+
     def __init__(
         self,
         path: str,
