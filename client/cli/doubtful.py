@@ -40,7 +40,7 @@ def report_doubtful(app: App, problem: str, advice: str, *, on_strict: OnStrict 
 
 def ask_strict_requests(app: App) -> bool:
     """Return whether the cluster reports that the setting is on. This needs no token."""
-    from holdfast.client.agent.vault_mode import ask_setting
+    from holdfast.client.cli.requests.cluster_settings import ask_setting
     from holdfast.client.transport.dialer import STRICT_REQUESTS_HEADER
 
     config = app.config()

@@ -3,9 +3,9 @@
 from functools import cached_property
 from typing import Any
 
-from holdfast.client.agent.vault_mode import ask_vault_mode
 from holdfast.client.cli.app import App
 from holdfast.client.cli.kv.folders.folder import Folder
+from holdfast.client.cli.requests.cluster_settings import ask_vault_mode
 from holdfast.proto.errors import PermissionDenied
 
 _RETAINED_DEFAULT = 10
