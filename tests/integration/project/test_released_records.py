@@ -28,8 +28,15 @@ SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "cluster.raft.consensus:PeerProgress",
+    "cluster.raft.messages:AppendReply",
+    "cluster.raft.messages:FitnessReport",
     "core.audit.entries:AuditEntry",
     "core.audit.entries:VaultFields",
+    "server.audit.search:_Search",
+    "server.clock.sync:_Leader",
+    "server.clock.sync:_Query",
+    "server.clock.sync:_Reading",
     "server.config:NodeConfig",
 }
 """The new or changed types that are only messages, settings or values in memory."""

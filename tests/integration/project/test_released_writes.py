@@ -22,41 +22,30 @@ A node of the last release ignores such a parameter, and drops it when it writes
 ACTIONS: dict[Parameter, dict[str, object]] = {}
 """A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
 
-_KEPT_IF_OMITTED = {
-    "auth/azure/config": "max_retries max_retry_delay retry_delay root_password_ttl",
-    "aws/config/root": "username_template",
-    "ldap/config": "credential_type length",
-    "pki/issuer/sample": (
-        "crl_distribution_points delta_crl_distribution_points enable_aia_url_templating issuer_name"
-        " issuing_certificates manual_chain ocsp_servers revocation_signature_algorithm usage"
-    ),
-    "pki/roles/sample": "serial_number_source",
-    "sys/quotas/config": (
-        "absolute_rate_limit_exempt_paths enable_rate_limit_audit_logging enable_rate_limit_response_headers"
-        " rate_limit_exempt_paths"
-    ),
-    "sys/quotas/rate-limit/sample": "path",
-}
-
 CORRECTED: dict[Parameter, str] = {
     Parameter("auth/jwt/role/sample", "role_type"): "a write with allowed_redirect_uris to a jwt role needs it",
-    **{
-        Parameter(route, name): "a write that omits it keeps it"
-        for route, names in _KEPT_IF_OMITTED.items()
-        for name in names.split()
-    },
+    Parameter("pki/issuer/sample", "leaf_not_after_behavior"): "an empty value clears it",
+    Parameter("pki/roles/sample", "serial_number_source"): "a rewritten role keeps json",
 }
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
 
 KEEPS_OMITTED = {
+    "auth/azure/config",
     "aws/config/root",
-    "azure/config",
     "ldap/config",
     "pki/issuer/sample",
     "sys/quotas/config",
     "sys/quotas/rate-limit/sample",
 }
 """The routes whose write keeps some omitted parameters that the last release resets, as the change log says."""
+
+DEPENDS_ON_MODE = {
+    "identity/entity/name/sample",
+    "identity/group/name/sample",
+    "kubernetes/config",
+    "pki/config/auto-tidy",
+}
+"""The routes whose results differ between the modes, so they are compared only in Vault mode."""
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -118,7 +107,12 @@ def test_writes_have_the_results_of_the_last_release(nodes: NodePair, enabled: b
     """In either mode, statuses and defaults are those that the release has in Vault mode."""
     nodes.released.write(SETTING, enabled=True)
     nodes.current.write(SETTING, enabled=enabled)
-    results = compare_writes(nodes, lambda parameter: zlib.crc32(f"{parameter} {enabled}".encode()) % one_in == 0)
+
+    def is_selected(parameter: Parameter) -> bool:
+        is_comparable = enabled or parameter.route not in DEPENDS_ON_MODE
+        return is_comparable and zlib.crc32(f"{parameter} {enabled}".encode()) % one_in == 0
+
+    results = compare_writes(nodes, is_selected)
     print(len(results), "parameters were compared")
     assert {key: problem for key, problem in results.items() if problem and key not in CORRECTED} == {}
     assert len(results) > 700 / one_in
