@@ -8,6 +8,7 @@ from support.node.seal_managers import stream
 
 from holdfast.cluster.seal.records import SealConfig, decode_config, encode_config, make_config
 from holdfast.proto.errors import Corruption, ShareRejected
+from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 ROOT = stream("root")(32)
 SHARE_KEY = stream("share")(32)
@@ -34,7 +35,7 @@ def test_share_key_decrypts_root_key() -> None:
 
 
 def test_seal_record_format_is_stable() -> None:
-    stored = encode_config(config())
+    stored = encode_config(config(), FeatureLevel.V0_2)
     assert stored[:1] == b"\x01"
     assert config().check_value.hex() == "4cda84da69057bbe"
     assert config().wrapped_root_key.hex() == (
@@ -86,7 +87,7 @@ def test_every_changed_byte_of_the_wrap_is_corruption() -> None:
     ("value", "told"),
     [
         (b"", "no format number"),
-        (b"\x09" + encode_config(config())[1:], "feature level 9"),
+        (bytes([NEWEST_LEVEL + 1]) + encode_config(config())[1:], f"feature level {NEWEST_LEVEL + 1}"),
         (b"\x01", "does not parse"),
         (encode_config(config())[:-1], "does not parse"),
         (encode_config(config()) + b"\x00", "does not parse"),
