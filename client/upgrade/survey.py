@@ -55,7 +55,8 @@ class Survey:
             except HoldfastError as error:
                 self.gaps.append(f"{path}/: {error.message}")
                 return
-            if not page.get("keys"):
+            # The earliest releases ignore `after`, and return the same page again.
+            if not page.get("keys") or page["keys"][-1] == parameters.get("after"):
                 return
             for key in page["keys"]:
                 if self._scanned >= SCANNED_MAX:

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from support.checkout import ROOT
@@ -154,6 +155,13 @@ def run_change(running: Running, area: str, **options: Any) -> tuple[list[str], 
     with running.client(**options) as client:
         reader = survey.Survey(client, lambda *_: {}, None)
         return sorted(change.find(reader)), {gap.partition(":")[0] for gap in reader.gaps}
+
+
+def test_a_list_that_ignores_paging_is_scanned_once() -> None:
+    client = Mock()
+    client.logical.list.return_value.data = {"keys": ["b", "a"]}
+    reader = survey.Survey(client, lambda *_: {}, None)
+    assert (list(reader.scan("auth/token/accessors")), reader.gaps) == (["b", "a"], [])
 
 
 @pytest.mark.exhaustive
