@@ -64,15 +64,20 @@ def save_if_below_floor(data_dir: Path) -> None:
 
     Raises ConfigError if the copy cannot be saved, and the errors of `RocksStore.open`.
     """
-    for copy in sorted(data_dir.glob(f"{_PREFIX}*")):
+    for copy in filter(_has_data, sorted(data_dir.glob(f"{_PREFIX}*"))):
         _log.warning("upgrade_copy_kept", path=str(copy), message=_ADVICE)
     state = next((data_dir / name for name in _STATES if exists(data_dir / name / "CURRENT")), None)
     if state is None or (last_index := _find_last_index_below_floor(state, data_dir / "journal")) is None:
         return
     copy = data_dir / f"{_PREFIX}{last_index}"
-    if not exists(copy):
+    if not _has_data(copy):
         _save([state, *(data_dir / name for name in _OTHER_NAMES)], copy)
         _log.warning("upgrade_copy_saved", path=str(copy), message=_ADVICE)
+
+
+def _has_data(copy: Path) -> bool:
+    """The way back moves the content out of a copy. A new copy replaces the empty directory that remains."""
+    return exists(copy / "journal")
 
 
 def _find_last_index_below_floor(state: Path, journal: Path) -> int | None:

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shutil
 from contextlib import closing
 from pathlib import Path
 
@@ -69,6 +70,17 @@ def test_a_second_start_keeps_the_copy_and_later_data_gets_its_own(data_dir: Pat
     save_if_below_floor(data_dir)
     assert len(list_copies(data_dir)) == 2
     assert read_data(first) == saved
+
+
+def test_a_copy_that_the_way_back_has_emptied_is_saved_again(data_dir: Path) -> None:
+    save_if_below_floor(data_dir)
+    (copy,) = list_copies(data_dir)
+    shutil.rmtree(copy)
+    copy.mkdir()
+    with capture_logs() as logs:
+        save_if_below_floor(data_dir)
+    assert read_data(copy) == read_data(data_dir)
+    assert [line["event"] for line in logs] == ["upgrade_copy_saved"]
 
 
 def test_no_copy_is_saved_once_the_log_has_the_rise(data_dir: Path) -> None:
