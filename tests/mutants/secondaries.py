@@ -80,7 +80,7 @@ MUTANTS = (
     ),
     Mutant(
         "level_lowered_during_a_copy",
-        "a rolled-back copy leaves level-2 data that an older release would open",
+        "a rolled-back copy leaves newer data that an older release would open",
         Edit(
             "cluster/replication/receiver.py",
             "Receiver._may_lower_level",
@@ -88,11 +88,5 @@ MUTANTS = (
             "bookmark.copying",
         ),
         (_test("restore", "feature_level_is_lowered_only_after_copy_is_final"),),
-    ),
-    Mutant(
-        "level_lowered_below_the_link",
-        "an older release opens a cluster whose keyring it cannot read",
-        Edit("cluster/replication/receiver.py", "Receiver._may_lower_level", "link_header(link) is not None", "False"),
-        (_test("restore", "feature_level_is_not_lowered_while_keyring_link_needs_it"),),
     ),
 )

@@ -33,7 +33,12 @@ MUTANTS = (
     Mutant(
         "succession_trusts_a_recent_recovery",
         "the leadership flaps with an impairment",
-        Edit(_SUCCESSION, "Succession._find_advantage", "progress.impairments | recent", "progress.impairments"),
+        Edit(
+            _SUCCESSION,
+            "Succession._find_advantage",
+            "progress.impairments | progress.fitness.recent",
+            "progress.impairments",
+        ),
         (unit("succession", "impairments_that_alternate_stop_moving_the_leadership"),),
     ),
     Mutant(
