@@ -80,7 +80,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     inferred_aws_region: Annotated[str, Text("Region in which to look up the inferred EC2 instance.")] = ""
     disallow_reauthentication: Annotated[bool, Boolean("Allow each instance to log in only once.")] = False
     allow_instance_migration: Annotated[
-        bool, Boolean("Allow an instance that was stopped and started to log in without its nonce.")
+        bool, Boolean("Allow an instance that was stopped and started to log in without its nonce.", null_value=False)
     ] = False
     role_tag: Annotated[str, Text("Key of the EC2 tag that must hold a role tag, which role/NAME/tag creates.")] = ""
     tag_key: str = ""

@@ -103,7 +103,9 @@ class Role(AnyRole, frozen=True, kw_only=True):
             value_format=Format.MULTILINE,
         ),
     ] = ""
-    ocsp_fail_open: Annotated[bool, Boolean("Allow the login if the OCSP servers give no valid response.")] = False
+    ocsp_fail_open: Annotated[
+        bool, Boolean("Allow the login if the OCSP servers give no valid response.", null_value=False)
+    ] = False
     ocsp_query_all_servers: Annotated[bool, Boolean("Require every OCSP server to report the certificate as good.")] = (
         False
     )

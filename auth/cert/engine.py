@@ -64,7 +64,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     disable_binding: Annotated[
-        bool, Boolean("Allow token renewal without the client certificate that was used to log in.")
+        bool, Boolean("Allow token renewal without the client certificate that was used to log in.", null_value=False)
     ] = False
     enable_identity_alias_metadata: Annotated[
         bool, Boolean("Copy the certificate's metadata to the entity alias, for use in policy templates.")

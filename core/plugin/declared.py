@@ -23,7 +23,7 @@ from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
 
-from holdfast.core.plugin.fields import Field, FormHints, NullMap, Object, missing
+from holdfast.core.plugin.fields import Field, FormHints, IfEmpty, NullMap, Object, missing, not_null
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.storage.feature_level import FeatureLevel
@@ -133,7 +133,10 @@ def updated[S: msgspec.Struct](
         alias = (aliases or {}).get(name, details.alias)
         alias = alias if data.get(alias) is not None else ""
         given = data[alias] if alias and data.get(name) is None else data.get(name)
-        if given is not None:
+        if isinstance(given, NullMap) and getattr(field, "if_empty", None) is IfEmpty.EVERYTHING:
+            if getattr(before, attribute, None):  # keeping the value may keep a grant, and clearing it may lift a limit
+                raise not_null(name)
+        elif given is not None:
             value = {} if isinstance(given, NullMap) else field.effective(given)
             values[attribute] = tuple(value.items()) if isinstance(value, dict) and default == () else value
             written.pop(name, None)

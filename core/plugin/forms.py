@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 from holdfast.common import json_codec
 from holdfast.core.plugin import Field, IfEmpty, Object, Text, Texts
-from holdfast.core.plugin.fields import BLANK, coerce_map, coerce_pairs, coerce_text, schema_of
+from holdfast.core.plugin.fields import BLANK, NullMap, coerce_map, coerce_pairs, coerce_text, schema_of
 from holdfast.core.plugin.presentation import POLICY, Reference
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -244,6 +244,8 @@ class JsonText(Text):
     kind: ClassVar[str] = "JSON object"
 
     def read(self, value: Any, name: str) -> Any:
+        if isinstance(value, NullMap):
+            return ""
         if isinstance(value, str):
             text = super().read(value, name).removeprefix("\ufeff").strip()
             if value and not text and self.if_empty is IfEmpty.EVERYTHING:

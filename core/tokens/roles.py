@@ -35,6 +35,7 @@ from holdfast.core.plugin.declared import (
     with_nulls,
 )
 from holdfast.core.plugin.diagnostics import Finding, stored_records
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
@@ -61,6 +62,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
         Policies(
             "Policies that tokens of this role may have. If empty, they are limited to the calling token's policies.",
             if_empty=IfEmpty.EVERYTHING,
+            null_value=NullMap(),
         ),
     ] = ()
     disallowed_policies: Annotated[
@@ -69,7 +71,10 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
     allowed_policies_glob: Annotated[
         tuple[str, ...],
         Policies(
-            "Like allowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB, if_empty=IfEmpty.EVERYTHING
+            "Like allowed_policies, but with `*` as a wildcard.",
+            refers_to=POLICY_GLOB,
+            if_empty=IfEmpty.EVERYTHING,
+            null_value=NullMap(),
         ),
     ] = ()
     disallowed_policies_glob: Annotated[
@@ -95,7 +100,9 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
             bytes_max=256,
         ),
     ] = ""
-    orphan: Annotated[bool, Boolean("Create orphan tokens, which are not revoked with the calling token.")] = False
+    orphan: Annotated[
+        bool, Boolean("Create orphan tokens, which are not revoked with the calling token.", null_value=False)
+    ] = False
     renewable: Annotated[bool, Boolean("Allow tokens of this role to be renewed. Defaults to true.")] = True
     token_period: Annotated[int, TOKEN_FIELDS["token_period"], Stored(alias="period")] = 0
     token_explicit_max_ttl: Annotated[int, TOKEN_FIELDS["token_explicit_max_ttl"], Stored(alias="explicit_max_ttl")] = 0

@@ -13,6 +13,7 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Duration, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import JsonText, Metadata
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
@@ -95,11 +96,22 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
         Stored(parameter="credential_type"),
     ]
     policy_document: Annotated[
-        str, JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240, if_empty=IfEmpty.EVERYTHING)
+        str,
+        JsonText(
+            "An IAM policy for the credentials, in JSON.",
+            bytes_max=10_240,
+            if_empty=IfEmpty.EVERYTHING,
+            null_value=NullMap(),
+        ),
     ] = ""
     policy_arns: Annotated[
         tuple[str, ...],
-        Texts("The ARNs of managed IAM policies for the credentials.", if_empty=IfEmpty.EVERYTHING, keeps_blank=True),
+        Texts(
+            "The ARNs of managed IAM policies for the credentials.",
+            if_empty=IfEmpty.EVERYTHING,
+            keeps_blank=True,
+            null_value=NullMap(),
+        ),
         NULL_UNTIL_WRITTEN,
     ] = ()
     role_arns: Annotated[
@@ -113,6 +125,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             "The IAM groups that users join, or whose policies apply to STS credentials.",
             if_empty=IfEmpty.EVERYTHING,
             keeps_blank=True,
+            null_value=NullMap(),
         ),
         NULL_UNTIL_WRITTEN,
     ] = ()

@@ -31,7 +31,9 @@ class DriverParameter(Field):
 
 def _declare(**parsers: Field) -> Mapping[str, DriverParameter]:
     return {
-        name: DriverParameter(parser.help, parser=parser, value_format=parser.value_format)
+        name: DriverParameter(
+            parser.help, parser=parser, value_format=parser.value_format, null_value=parser.null_value
+        )
         for name, parser in parsers.items()
     }
 
@@ -48,7 +50,7 @@ REDIS = _declare(
     host=Text("For Redis and Valkey: the server's host name or IP address."),
     port=Integer("For Redis and Valkey: the server's port.", maximum=65_535),
     tls=Boolean("For Redis and Valkey: connect with TLS."),
-    insecure_tls=Boolean("For Redis and Valkey: do not verify the server's certificate."),
+    insecure_tls=Boolean("For Redis and Valkey: do not verify the server's certificate.", null_value=False),
     ca_cert=Text(
         "For Redis and Valkey: the CA certificates that verify the server, in PEM.",
         bytes_max=256 * 1024,

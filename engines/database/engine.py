@@ -191,7 +191,9 @@ _CONFIG: Mapping[str, Field] = {
         rule="a host name or an IP address",
         default=None,
     ),
-    "tls_skip_verify": Boolean("For MySQL: do not verify the server's certificate against tls_ca.", default=None),
+    "tls_skip_verify": Boolean(
+        "For MySQL: do not verify the server's certificate against tls_ca.", default=None, null_value=False
+    ),
     "disable_escaping": Boolean(no_effect("the username and the password are never inserted into the URL")),
     "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
     **DRIVER_PARAMETERS,
@@ -229,6 +231,7 @@ _ROLE: Mapping[str, Field] = {
     "revocation_statements": Statements(
         "The SQL statements that drop the user {{name}}. If omitted, built-in statements are used.",
         if_empty=IfEmpty.NOTHING,
+        null_value=None,
     ),
     "rollback_statements": Statements(
         "The SQL statements that clean up if the creation of {{name}} fails partway.", if_empty=IfEmpty.NOTHING

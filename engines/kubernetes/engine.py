@@ -93,7 +93,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
         tuple[str, ...], Texts("The namespaces in which tokens may be created. * allows all.", if_empty=IfEmpty.NOTHING)
     ] = ()
     allowed_kubernetes_namespace_selector: Annotated[
-        str, Selector("A label selector for further namespaces in which tokens may be created.")
+        str, Selector("A label selector for further namespaces in which tokens may be created.", null_value="")
     ] = ""
     service_account_name: Annotated[str, Text("An existing service account to create tokens for.")] = ""
     kubernetes_role_name: Annotated[

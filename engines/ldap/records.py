@@ -204,7 +204,7 @@ class Library(msgspec.Struct, frozen=True, kw_only=True):
         24 * 3600
     )
     disable_check_in_enforcement: Annotated[
-        bool, Boolean("Allow checking in an account that another client checked out.")
+        bool, Boolean("Allow checking in an account that another client checked out.", null_value=False)
     ] = False
 
 

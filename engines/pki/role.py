@@ -101,6 +101,7 @@ class Role(Record, frozen=True, kw_only=True):
         tuple[str, ...],
         _AsWritten(
             "The key usages: DigitalSignature, KeyAgreement, KeyEncipherment, ...",
+            null_value=None,  # a certificate without key usages allows them all
         ),
     ] = ()
     ext_key_usage: Annotated[

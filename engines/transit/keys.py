@@ -66,7 +66,7 @@ CONFIG = {
     _TERRAFORM_ALIAS: Integer(
         "An alias of min_encryption_version that Terraform's provider sends.", deprecated="min_encryption_version"
     ),
-    "deletion_allowed": Boolean("Allow deleting the key."),
+    "deletion_allowed": Boolean("Allow deleting the key.", null_value=False),
     "exportable": EXPORTABLE,
     "allow_plaintext_backup": BACKUP,
     "auto_rotate_period": Duration(AUTO_ROTATE.help),

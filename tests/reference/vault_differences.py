@@ -97,7 +97,7 @@ the mount's own path. | Security: an unset variable would select another object.
 | Security: changing one of them must not stop the audit entries. |
 | [Tokens](../concepts/tokens.md) | A write to `auth/token/lookup` needs `token`. Vault looks up the caller \
 without it. | Security: a service that validates its callers' tokens would accept a missing one. |
-| [Parameters](vault-api.md#parameters-and-errors) | `null` clears only a list that grants, a description or metadata. \
+| [Parameters](vault-api.md#parameters-and-errors) | `null` clears only what grants or describes. \
 | Security: Vault also removes a role's networks and limits. |
 | [Parameters](vault-api.md#parameters-and-errors) | `sign-verbatim` with `key_usage` set to `null` keeps the default \
 usages. | Security: Vault's certificate then allows every usage. |

@@ -44,7 +44,7 @@ METHOD_FIELDS: Mapping[str, Field] = {
     "max_validation_attempts": Integer(
         "Number of consecutive wrong codes after which further attempts are delayed.", maximum=100
     ),
-    "enable_self_enrollment": Boolean("Allow users who are not enrolled to enroll during login."),
+    "enable_self_enrollment": Boolean("Allow users who are not enrolled to enroll during login.", null_value=False),
 }
 _DEFAULTS: Mapping[str, Any] = {
     "period": 30,

@@ -117,7 +117,9 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
             "When searches follow LDAP alias entries. Defaults to never.", choices=tuple(_DEREFERENCE), fallback="never"
         ),
     ] = "always"
-    insecure_tls: Annotated[bool, Boolean("Do not verify the LDAP server's certificate (insecure).")] = False
+    insecure_tls: Annotated[
+        bool, Boolean("Do not verify the LDAP server's certificate (insecure).", null_value=False)
+    ] = False
     deny_null_bind: Annotated[bool, Boolean(no_effect("an empty password is always rejected"))] = True
     written: Written = ()
 

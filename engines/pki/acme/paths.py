@@ -37,7 +37,7 @@ from holdfast.proto.errors import InvalidArgument
 _POLICIES = ("not-required", "new-account-required", "always-required")
 
 CONFIG: Mapping[str, Field] = {
-    "enabled": Boolean("Enable ACME."),
+    "enabled": Boolean("Enable ACME.", null_value=False),
     "allowed_issuers": Texts(
         "The issuers that ACME may use, by id or name. * allows all.",
         default=None,
@@ -50,7 +50,9 @@ CONFIG: Mapping[str, Field] = {
         refers_to=Reference("role", "roles", built_in=("*",)),
         if_empty=IfEmpty.NOTHING,
     ),
-    "allow_role_ext_key_usage": Boolean("Use the role's extended key usages instead of only server authentication."),
+    "allow_role_ext_key_usage": Boolean(
+        "Use the role's extended key usages instead of only server authentication.", null_value=False
+    ),
     "default_directory_policy": Text(
         "The policy of the directory without a role: sign-verbatim, role:NAME or forbid.", default=None
     ),
