@@ -86,7 +86,7 @@ def describe_below_floor(level: FeatureLevel) -> str:
     """Return why a node whose data is at this level stays sealed, and what to do."""
     return (
         f"the data is at feature level {level:d}, and this release serves only from level {FLOOR_LEVEL:d}. The level"
-        f" rises by itself once a majority of the nodes runs this release and has a leader. {UPGRADE_STEP}"
+        f" rises by itself once a node of this release is the leader. {UPGRADE_STEP}"
     )
 
 

@@ -52,13 +52,12 @@ class LogPosition(msgspec.Struct, frozen=True, array_like=True):
 class SecondaryRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The base of a secondary's requests to its primary.
 
-    supported_level: the highest feature level (stored format version) that the sending node supports. Release 0.2.0
-        omits it.
+    supported_level: the highest feature level (stored format version) that the sending node supports.
     """
 
     supported_level: int = FeatureLevel.V0_2.value
     mode: Mode | None = None
-    """The kind of secondary that asks for data; None in a Propose, and up to release 0.8.0."""
+    """The kind of secondary that asks for data; None in a Propose."""
 
 
 class Pull(SecondaryRequest, frozen=True):
@@ -76,11 +75,11 @@ class Pull(SecondaryRequest, frozen=True):
     wait_ms: Count
     extent: bytes | None = None
     segment: str | None = None
-    """The ID of the last segment of the primary's timeline that the secondary stores; None from 0.3.0."""
+    """The ID of the last segment of the primary's timeline that the secondary stores."""
     top_segment: str | None = None
     """The same for the top primary's timeline, if the primary is a performance secondary."""
     peers_revision: Count | None = None
-    """The revision of the last `Peers` in this stream; 0 at its start, and None up to release 0.8.0."""
+    """The revision of the last `Peers` in this stream; 0 at its start."""
 
 
 class Peers(msgspec.Struct, frozen=True, kw_only=True):
@@ -142,8 +141,7 @@ class Compare(SecondaryRequest, frozen=True):
     """A secondary's request, during a full copy, for the digests of the primary's key ranges after a key.
 
     index: the log index that the responding node must have applied.
-    shared_epoch: the ID of the primary's tenure that the secondary expects the shared data to be from; empty from
-        0.2.0.
+    shared_epoch: the ID of the primary's tenure that the secondary expects the shared data to be from.
     retained_after: also send a page of the replaced keyrings that the primary still stores, after this cursor; empty
         for the first page.
     """
@@ -179,7 +177,7 @@ class Compared(msgspec.Struct, frozen=True):
     timeline: Timeline = ()
     top: TopPosition | None = None
     peers: Peers | None = None
-    """Set in the first response of a copy, after release 0.8.0."""
+    """Set in the first response of a copy."""
 
 
 class Read(SecondaryRequest, frozen=True):
@@ -255,9 +253,7 @@ class Report(msgspec.Struct, frozen=True):
     downstream: the secondary's own DR secondaries.
     canary: the latest of the primary's latency probe writes that the secondary has.
     supported_level: the highest feature level that all its nodes and its own secondaries support; 0 if that is unknown.
-        Release 0.2.0 omits it.
-    downstream_revision: the primary's revision that all its DR secondaries have reached; None if it has none, and from
-        0.2.0.
+    downstream_revision: the primary's revision that all its DR secondaries have reached; None if it has none.
     """
 
     secondary: str
@@ -275,7 +271,7 @@ class Report(msgspec.Struct, frozen=True):
     downstream_revision: Count | None = msgspec.field(default=None, name="heirs_revision")
     lease_queries: tuple[LeaseQuery, ...] = ()
     audited: bool | None = None
-    """Whether the sending node has an audit device; None if it cannot tell, and up to release 0.5.0."""
+    """Whether the sending node has an audit device; None if it cannot tell."""
     unreachable: dict[str, str] = {}
     """The addresses of the secondary's nodes that the primary could not call back, by node ID."""
 
@@ -287,7 +283,7 @@ class Reported(msgspec.Struct, frozen=True):
     epochs, site, upstream: the primary's.
     head: the node's latest log index.
     siblings: the other secondaries.
-    replicated: the revision that all secondaries have reached; 0 from 0.2.0.
+    replicated: the revision that all secondaries have reached.
     reserved_filters: the filters for IDs that currently have no secondary.
     """
 
@@ -304,7 +300,7 @@ class Reported(msgspec.Struct, frozen=True):
     """Whether the node leads, and `stop-writes-after` makes it reject writes. Only health signals use it."""
     lease_queries: tuple[LeaseQuery, ...] = ()
     audited: bool | None = None
-    """Whether the sending node has an audit device; None if it cannot tell, and up to release 0.5.0."""
+    """Whether the sending node has an audit device; None if it cannot tell."""
 
 
 class Supersede(msgspec.Struct, frozen=True):

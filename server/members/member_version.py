@@ -2,7 +2,7 @@
 
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.server.members.forwarding import call_member
-from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
+from holdfast.storage.feature_level import NEWEST_LEVEL
 
 _CALL = "replication.knows"
 """The peer call for a member's feature level."""
@@ -20,4 +20,4 @@ def serve_supported_level(calls: PeerCalls) -> None:
 async def query_supported_level(calls: PeerCalls, node_id: str, *, timeout_s: float) -> int:
     """Return a member's highest level. Raises HoldfastError if it is unreachable."""
     reply = await call_member(calls, node_id, _CALL, b"", timeout_s=timeout_s)
-    return reply[0] if reply else FeatureLevel.V0_2.value
+    return reply[0]

@@ -41,7 +41,7 @@ class ActivationRequest(Redacted, frozen=True):
 
     site: the secondary's identity and addresses.
     mode: the replication mode in the activation token.
-    supported_level: the highest feature level (stored format version) that it supports. Release 0.2.0 omits it.
+    supported_level: the highest feature level (stored format version) that it supports.
     """
 
     secret: bytes
@@ -54,8 +54,7 @@ class ActivationRequest(Redacted, frozen=True):
     downstream_ids: tuple[str, ...] = ()
     """The cluster IDs of the secondary's own secondaries."""
     wants_devices: bool = False
-    """If the primary has audit devices to inherit, it returns only those, and leaves the token unused. Releases up to
-    0.5.0 ignore this."""
+    """If the primary has audit devices to inherit, it returns only those, and leaves the token unused."""
 
 
 class ActivationResponse(msgspec.Struct, frozen=True):

@@ -212,7 +212,7 @@ class Enrolment:
         )
         transitions = self._replication.transitions
         try:
-            _check_related(response.epochs, required_epochs, site.name)  # release 0.3.0 does not check
+            _check_related(response.epochs, required_epochs, site.name)
             replication_state = await transitions.follow(
                 response.site,
                 response.epochs,

@@ -43,7 +43,6 @@ def peers_value(membership: PeerList) -> dict[str, object]:
 _IMPAIRMENTS = {
     "sealed": "it is sealed",
     "restoring": "it waits for the snapshot of a restore",
-    "ineligible": "it is sealed or its clock is wrong",
     "audit_failed": "its audit devices fail",
     "disk_low": "its free disk space is below the reserve",
     "clock_skewed": "its clock is wrong",
