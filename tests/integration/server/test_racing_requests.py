@@ -26,6 +26,8 @@ CLIENTS = 12
 REQUESTS_IN_A_ROUND = 20
 
 _FAILURE_EVENT = re.compile(r"worker_failed|work_failed|inconsisten|Traceback|unexpected", re.IGNORECASE)
+_NO_ISSUER = b"no default issuer"
+"""Issuing after the CA's deletion is rejected with status 500, as in Vault."""
 
 
 class Call(NamedTuple):
@@ -113,7 +115,7 @@ class Clients:
         connection.request(call.method, f"/v1/{self._fill(call.path)}", body, headers)
         response = connection.getresponse()
         content = response.read()
-        assert response.status != 500, f"{call}: {content!r}"
+        assert response.status != 500 or _NO_ISSUER in content, f"{call}: {content!r}"
         if response.status == 200 and call.method == "POST":
             document = json.loads(content)
             self._fields |= document["auth"] or document["data"] or {}
