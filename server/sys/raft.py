@@ -37,7 +37,7 @@ _DEMOTE = _SERVER | {"force": Boolean("Demote the node even if it is the last re
 
 _DURATION_S_MAX = 10 * 365 * 86_400
 _AUTOPILOT = {
-    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members."),
+    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members.", null_value=False),
     "dead_server_last_contact_threshold": Duration(
         "How long a member must be out of contact to count as dead.", exact=True, maximum=_DURATION_S_MAX
     ),

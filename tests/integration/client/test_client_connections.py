@@ -235,6 +235,7 @@ def test_agent_follows_a_replaced_ca(setting, running, variables, tmp_path) -> N
           contents = "{{{{ (secret `secret/data/app`).Data.data.a }}}}"
         }}""")
     del variables["VAULT_CACERT"]
+    variables["VAULT_ADDR"] += ":8200"  # for an agent, the default is the scheme's port
     log = tmp_path / "log"
     command = [COMMAND, "agent", f"-config={tmp_path}/agent.hcl"]
     with log.open("w") as output, subprocess.Popen(command, env=variables, stdout=output, stderr=output) as agent:

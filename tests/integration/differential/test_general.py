@@ -16,7 +16,7 @@ REJECTED = {"token_no_default_policy": ["yes", 2, []], "token_ttl": ["soon", -1,
 
 
 def redirect_of(server: Server, path: str) -> tuple[int, str]:
-    response = server.http.post(f"{server.url}/v1/{path}", allow_redirects=False, timeout=120)
+    response = server.http.get(f"{server.url}/v1/{path}", allow_redirects=False, timeout=120)
     return response.status_code, response.headers["Location"]
 
 

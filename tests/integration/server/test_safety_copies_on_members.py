@@ -77,7 +77,7 @@ def test_both_commands_warn_that_an_unfinished_copy_was_rolled_back(tmp_path: Pa
             b"s-copied": b"a record that the copy added",
         }
         spool = Spool(tmp_path / "spool")
-        file = spool.path(write_file(spool, saved.info.metadata, lambda: sorted(halfway.items())))
+        file = spool.path(write_file(spool, saved.info.metadata, sorted(halfway.items())))
         environment = {
             "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
             "VAULT_CACERT": str(running.cluster.ca_file),

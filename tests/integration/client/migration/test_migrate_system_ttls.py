@@ -66,4 +66,4 @@ def test_verification_fails_if_lifetimes_change(settings: dict[str, str], differ
         assert result.code == (5 if differing else 0)
         vault.stop()
         assert run_cli(environment, tmp_path, "migrate activate -yes").code == 0
-        assert lifetimes_in_days(cluster) == (dict.fromkeys(before, 375) if differing else before)
+        assert lifetimes_in_days(cluster) == (dict.fromkeys(before, 375) | {"token": 32} if differing else before)

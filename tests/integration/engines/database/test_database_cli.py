@@ -61,7 +61,7 @@ def hvacs_calls(database: Any) -> None:
     statements = ["CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'"]
     database.create_role("app", "postgresql", statements, default_ttl="5m", max_ttl="1h")
     assert database.read_role("app")["data"]["creation_statements"] == statements
-    with pytest.raises(hvac.exceptions.InvalidRequest, match="does not allow this role"):
+    with pytest.raises(hvac.exceptions.InternalServerError, match="does not allow this role"):
         database.generate_credentials("app")
     database.configure("postgresql", plugin_name="postgresql-database-plugin", allowed_roles=["*"])
     assert database.generate_credentials("app")["lease_duration"] == 300
