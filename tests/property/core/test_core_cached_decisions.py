@@ -131,7 +131,8 @@ class Life:
         line = entry_of(entry)
         said = line.request_id, line.type, line.time, line.operation, line.path, line.namespace_path, line.error
         policies = json.loads(bytes(line.caller.json))["policies"]
-        self.lines.append((*said, line.warnings, line.remote_address, sorted(line.data or {}), policies))
+        warnings = json.loads(entry).get("response", {}).get("warnings", [])
+        self.lines.append((*said, warnings, line.remote_address, sorted(line.data or {}), policies))
 
     async def begin(self, policies: list[Rules]) -> None:
         node = await self.node.bootstrap()
