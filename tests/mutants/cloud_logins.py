@@ -27,7 +27,7 @@ MUTANTS = (
         Edit(
             "auth/common/observations.py",
             "put",
-            "lacks_primary(view) and await view.feature_level() >= FeatureLevel.V0_4",
+            "lacks_primary(view)",
             "False",
         ),
         (

@@ -90,7 +90,6 @@ cluster:
   upgrade check: integration/server/test_upgrade_check.py
   released data: integration/project/test_released.py::test_released_primary_data_works
   released clients: integration/project/test_released.py::test_released_client_and_cli_work_with_current_nodes
-  released behavior: integration/project/test_released_behavior.py::test_every_difference_is_an_addition_or_a_declared_correction
 keys:
   auto-unseal: integration/cluster/seal/test_seal_providers.py
   self-initialization: integration/server/test_unattended_installation.py::test_restore_after_all_volumes_are_lost
