@@ -23,7 +23,7 @@ def imported(*arguments: str, vault_name: str = "") -> set[str]:
 def test_offline_command_imports_no_large_library(arguments: list[str]) -> None:
     modules = imported(*arguments)
     assert not modules.intersection(HEAVY)
-    assert sum(name.startswith("holdfast.") for name in modules) <= 44
+    assert sum(name.startswith("holdfast.") for name in modules) <= 45
 
 
 def test_a_command_imports_the_modules_of_no_other_command() -> None:

@@ -23,7 +23,7 @@ def test_huge_file_of_another_kind_is_rejected_without_loading_it(tmp_path: Path
     os.truncate(file, 64 << 20)
     tracemalloc.start()
     try:
-        with pytest.raises(LocalError, match="line 1 of"):
+        with pytest.raises(LocalError, match=r"not UTF-8 text \(line 1\)"):
             read_accepted(file)
         _, peak_bytes = tracemalloc.get_traced_memory()
     finally:

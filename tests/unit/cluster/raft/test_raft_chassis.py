@@ -16,7 +16,7 @@ from holdfast.proto.errors import Fatal
 def test_unsupported_pysyncobj_version_is_rejected_with_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     chassis.check_source()
     monkeypatch.setattr(chassis, "SOURCE_SHA256", "0" * 64)
-    with pytest.raises(ChassisMismatch, match="require-hashes") as refused:
+    with pytest.raises(ChassisMismatch, match="install-locked") as refused:
         SingleMachine()
     assert isinstance(refused.value, Fatal)
 
