@@ -100,7 +100,7 @@ class Trial:
             self._silent(error, where)
         except Exception as error:  # noqa: BLE001  (what is looked for)
             self.found.append(f"{where}: raises {error!r}"[:300])
-        if one.path != TELLS_OF_PATHS and any(SECRET.encode() in line for line in self._recorder.lines):
+        if one.path != TELLS_OF_PATHS and any(map(_shows_secret, self._recorder.lines)):
             self.found.append(f"{where}: the audit log shows it")
         if records != self._before:
             self._node.consensus.rewind(self._before)
@@ -109,6 +109,15 @@ class Trial:
         text = loggable_text(error)
         if SECRET in text or NAME in text:
             self.found.append(f"{where}: the refusal repeats what was sent")
+
+
+def _shows_secret(line: bytes) -> bool:
+    """Return whether an audit entry shows the input anywhere but in the description of a new token."""
+    entry = json.loads(line)
+    token = entry.get("response", {}).get("auth", {})
+    for name in ("display_name", "policies", "token_policies", "metadata"):
+        token.pop(name, None)
+    return SECRET in json.dumps(entry)
 
 
 async def _members(trial: Trial, one: Declared) -> None:

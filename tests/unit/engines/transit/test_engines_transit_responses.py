@@ -31,7 +31,7 @@ def test_responses_match_vault() -> None:
         runner.run(node.ask("update", "sys/mounts/transit", {"type": "transit"}))
         ours = answers(lambda *request: runner.run(ask(node, *request)))
     theirs = json.loads(GOLDEN.read_text())["answers"]
-    different = {our[0] for our, their in zip(ours, theirs, strict=True) if our != as_ours(their)}
+    different = {our[0] for our, their in zip(ours, theirs, strict=True) if our != their}
     assert different == DIFFERENT
 
 
@@ -53,13 +53,7 @@ async def test_vaults_special_cases_do_not_apply_to_grpc() -> None:
     ):
         with pytest.raises(InvalidArgument):
             await node.ask("update", f"transit/{path}", body)
-    assert (await ask(node, "POST", "hash", {"format": None}))[0] == 200
-
-
-def as_ours(answer: list[Any]) -> list[Any]:
-    """Vault returns 500 for some invalid requests."""
-    path, status, data = answer
-    return [path, 400 if status == 500 else status, data]
+    assert (await node.ask("update", "transit/hash", {"input": "aGk=", "format": None}))["sum"]
 
 
 async def test_undeclared_fields_of_batch_items_are_ignored() -> None:
