@@ -20,7 +20,7 @@ import structlog
 from holdfast.cluster.raft.entries import Kind, split_batches
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.common.file_kinds import exists
+from holdfast.common.file_kinds import exists, is_directory
 from holdfast.common.files import sync_directory
 from holdfast.proto import snapshot_file
 from holdfast.server.config import GENERATED_SECRET, ConfigError
@@ -124,7 +124,7 @@ def _save(sources: list[Path], copy: Path) -> None:
 
 
 def _copy_durably(source: Path, target: Path) -> None:
-    if source.is_dir():
+    if is_directory(source):
         target.mkdir(mode=0o700)
         for child in source.iterdir():
             _copy_durably(child, target / child.name)

@@ -23,9 +23,7 @@ EXCEPTIONS = {
     "storage/rocksdb.py:_opening_error",
     # A protocol fixes the text: RFC 8628's codes, Vault's warning about ignored parameters, and released errors.
     "client/cli/login/browser.py:_log_in_by_device_code",
-    "client/cli/operator/unsent.py:_send_detailed",
     "gateways/vault/adaptations.py:_has_only_advice",
-    "server/members/forwarding.py:_request",
     # These only avoid printing the same text twice.
     "client/cli/output/errors.py:_is_shown",
     "client/cli/commands/run.py:_refresh",

@@ -21,6 +21,7 @@ MECHANISMS = {
             "client/snapshot_files.py": "streams a snapshot",
             "cluster/snapshot/spool.py": "streams a snapshot",
             "server/diagnose/data_folder.py": "measures the latency",
+            "server/process/upgrade_copy.py": "copies large files with their dates",
             "server/quorum_recovery/data_folders.py": "creates a report, also where hard links are not supported",
             "server/replication/recovery_log.py": "appends",
             "server/rollback/backup.py": "streams a snapshot",
