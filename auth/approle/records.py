@@ -57,7 +57,10 @@ class Role(Redacted, frozen=True, kw_only=True):
     secret_id_ttl: Annotated[int, Duration("TTL of each secret ID. 0 means that secret IDs do not expire.")] = 0
     local_secret_ids: Annotated[
         bool,
-        Boolean("Keep each secret ID in the cluster that generated it and its DR secondaries. Only for a new role."),
+        Boolean(
+            "Keep each secret ID in the cluster that generated it and its DR secondaries. Only for a new role.",
+            null_value=False,
+        ),
     ] = False
     written: Written = ()
     params: TokenParams = TokenParams()

@@ -21,7 +21,7 @@ def redirect_of(server: Server, path: str) -> tuple[int, str]:
 
 
 def test_general(servers: Servers) -> None:
-    with servers.compare("general") as api:
+    with servers.compare("general", "omitted-parameters") as api:
         api.get("absent/path", error="no handler for route")
         api.get("sys/health")
         for path in ("secret/data//app?version=1", "/sys/health", "secret/metadata/a//"):
