@@ -37,7 +37,7 @@ _DEMOTE = _SERVER | {"force": Boolean("Demote the node even if it is the last re
 
 _DURATION_S_MAX = 10 * 365 * 86_400
 _AUTOPILOT = {
-    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members.", null_value=False),
+    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members."),
     "dead_server_last_contact_threshold": Duration(
         "How long a member must be out of contact to count as dead.", exact=True, maximum=_DURATION_S_MAX
     ),
@@ -250,6 +250,8 @@ class RaftPaths:
             for name, value in ctx.data.items()
             if value is not None
         }
+        if ctx.request.vault_api and ctx.request.data.get("cleanup_dead_servers", True) is None:
+            change["cleanup_dead_servers"] = False  # as in Vault; the router replaces no null in a node operation
         has_null = ctx.request.vault_api and not _AUTOPILOT.keys().isdisjoint(ctx.request.data)
         if not (change or has_null):
             raise InvalidArgument("no autopilot setting was given: send at least one", field="configuration")
