@@ -1,3 +1,5 @@
+"""The checks that `Folder` applies to its subclasses."""
+
 import pytest
 
 from holdfast.core.plugin.folder import Folder
