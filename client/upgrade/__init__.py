@@ -1,1 +1,1 @@
-"""`holdfast operator upgrade-check`: what the changes since a running release affect. See `changes.py`."""
+"""`holdfast operator upgrade-check`: what the changes since a running release affect. See `changes/`."""

@@ -1,4 +1,4 @@
-"""What a check is. `preconditions.py` and `changes.py` declare the checks."""
+"""What a check is. `preconditions.py` and `changes/` declare the checks."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import KW_ONLY, dataclass
@@ -37,3 +37,5 @@ class Check:
     """What happens to the findings, and what to do about it."""
     _: KW_ONLY
     required: Required = Required.NEVER
+    in_vault: str = ""
+    """How Vault treats the findings, if that differs from this release. Imports and rollbacks then report them too."""

@@ -48,7 +48,7 @@ def upgrade_check(app: App, config: str | None, *, ask: bool) -> None:
     """
     overrides = {"token": _ask_for_token(app)} if ask else {}
     with app.quiet_client(namespace="", **overrides) as client:
-        report = check_upgrade(Survey(client, _review, config))
+        report = check_upgrade(Survey(client, review, config))
     app.show({"verdict": report.verdict, **asdict(report)}, lambda: _format(report))
     click.get_current_context().exit(_EXIT_CODES[report.verdict])
 
@@ -63,7 +63,8 @@ def _ask_for_token(app: App) -> str:
     return checked_token(token)
 
 
-def _review(arguments: Sequence[str], document: object) -> dict[str, Any]:
+def review(arguments: Sequence[str], document: object) -> dict[str, Any]:
+    """Run `holdfastd upgrade-review`, and return its result."""
     command = [find_holdfastd(), "upgrade-review", *arguments]
     process = subprocess.run(command, input=json.dumps(document), capture_output=True, text=True, check=False)  # noqa: S603
     if process.returncode:

@@ -14,11 +14,14 @@ from support.processes.running import Running, configure, eventually, running_cl
 from support.released import LAST_RELEASE, install
 from support.released.below_floor import install_old
 from support.servers.moto_server import moto_server
+from support.upgrade_examples import EXAMPLES, write_examples
 
+from holdfast.client.cli.operator.upgrade_check import review
 from holdfast.client.local import LocalCluster
 from holdfast.client.upgrade import survey
-from holdfast.client.upgrade.changes import CHANGES
+from holdfast.client.upgrade.changes import CHANGES, vault_forms
 from holdfast.client.upgrade.preconditions import PRECONDITIONS
+from holdfast.client.upgrade.report import check_upgrade
 
 pytestmark = pytest.mark.slow
 
@@ -82,7 +85,7 @@ def check(running: Running, *flags: str, code: int = 0, **environment: str) -> d
 
 def affected_by_changes(results: dict[str, Any]) -> dict[str, list[str]]:
     assert [gap for result in results.values() for gap in result["not_checked"]] == []
-    return {change.area: found for change in CHANGES if (found := results[change.area]["affected"])}
+    return {change.area: found for change in vault_forms.CHECKS if (found := results[change.area]["affected"])}
 
 
 def token_with(running: Running, policy: str) -> str:
@@ -94,7 +97,22 @@ def token_with(running: Running, policy: str) -> str:
 def test_every_change_has_an_example_and_a_row_in_the_manual() -> None:
     page = (ROOT / "docs/operations/upgrade-check.md").read_text()
     assert [change.area for change in CHANGES if f"| {change.area} |" not in page] == []
-    assert {change.area for change in CHANGES} == {*AFFECTED_IN_VAULT_MODE, *AFFECTED_WITHOUT_VAULT_MODE}
+    examples = [AFFECTED_IN_VAULT_MODE, AFFECTED_WITHOUT_VAULT_MODE, *(one.AFFECTED for one in EXAMPLES.values())]
+    assert sorted(change.area for change in CHANGES) == sorted(area for affected in examples for area in affected)
+
+
+def test_each_subject_names_its_examples(previous: Running) -> None:
+    previous.set_vault_mode(enabled=True)
+    with previous.client() as client:
+        write_examples(client)
+        reader = survey.Survey(client, review, None)
+        results = {result.area: result for result in check_upgrade(reader).results}
+    for subject, example in EXAMPLES.items():
+        for area, expected in example.AFFECTED.items():
+            found = [*results[area].outages, *results[area].affected]
+            prefix = f"{subject}/"
+            assert sorted(one.removeprefix(prefix) for one in found if one.startswith(prefix)) == sorted(expected), area
+            assert results[area].not_checked == []
 
 
 def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None:

@@ -1,9 +1,4 @@
-"""The stored objects and settings that this release treats more strictly than the previous one, or differently.
-
-To add a case, write a function that yields the affected paths, and add a `Check` to `CHANGES`. The function reads the
-previous release's responses, so give it an example in tests/integration/server/test_upgrade_check.py, and a row in
-docs/operations/upgrade-check.md. Each release starts with an empty list.
-"""
+"""The rows of Vault mode that apply to every cluster: which objects behave differently, in each mode."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -128,7 +123,7 @@ def _find_unversioned_mounts(survey: Survey) -> Findings:
             yield mount.path
 
 
-CHANGES = (
+CHECKS = (
     Check(
         "Vault's API",
         _if_vault_mode(_name_vault_mode, is_on=False),
