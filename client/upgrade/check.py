@@ -37,5 +37,3 @@ class Check:
     """What happens to the findings, and what to do about it."""
     _: KW_ONLY
     required: Required = Required.NEVER
-    in_vault: str = ""
-    """How Vault treats the findings, if that differs from this release. Imports and rollbacks then report them too."""

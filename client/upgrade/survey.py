@@ -1,11 +1,12 @@
 """Read-only access to a running cluster in all its namespaces, and to a node's configuration."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cached_property
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property, partial
+from typing import Any
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.sync import Client
+from holdfast.common.migration.inventory import Inventory, Mount
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
 
 Review = Callable[[Sequence[str], object], dict[str, Any]]
@@ -17,26 +18,21 @@ SCANNED_MAX = 10_000
 _PAGE = 100
 
 
-class Mount(NamedTuple):
-    """A secrets engine or an auth method. path: includes the namespace. type: has the prefix `auth/` for a method."""
-
-    namespace: str
-    path: str
-    type: str
-    entry: Mapping[str, Any]
+def read_inventory(client: Client, path: str) -> dict[str, Any]:
+    """Return the data at a path, or list a path that ends in "/". Raises HoldfastError."""
+    send = client.logical.list if path.endswith("/") else client.logical.read
+    return send(path.removesuffix("/")).data or {}
 
 
-class Survey:
-    """Caches what the checks read. A request that fails returns nothing and is recorded, so that a check continues."""
+class Survey(Inventory):
+    """Adds long lists, the feature level and the reviews of `holdfastd` to a cluster's inventory."""
 
     def __init__(self, client: Client, review: Review, config: str | None) -> None:
+        super().__init__(partial(read_inventory, client))
         self.client = client
         self.config = config
-        self.gaps: list[str] = []
-        """What the current check could not read, and why."""
         self._scanned = 0
         self._review = review
-        self._responses: dict[str, dict[str, Any] | HoldfastError] = {}
         self._object_review: dict[str, Any] | None = None
 
     def begin_check(self) -> None:
@@ -76,45 +72,6 @@ class Survey:
             except HoldfastError as error:
                 self.gaps.append(f"{path}: {error.message}")
                 return
-
-    def read(self, path: str) -> dict[str, Any]:
-        """Return a path's data, or nothing if it is missing or unreadable. A path that ends in "/" is listed."""
-        if path not in self._responses:
-            send = self.client.logical.list if path.endswith("/") else self.client.logical.read
-            try:
-                self._responses[path] = send(path.removesuffix("/")).data or {}
-            except NotFound:
-                self._responses[path] = {}
-            except HoldfastError as error:
-                self._responses[path] = error
-        response = self._responses[path]
-        if isinstance(response, HoldfastError):
-            self.gaps.append(f"{path}: {response.message}")
-            return {}
-        return response
-
-    def objects(self, folder: str) -> Iterator[tuple[str, dict[str, Any]]]:
-        """Yield the path and the data of every object below a path that ends in "/"."""
-        for key in self.read(folder).get("keys", ()):
-            if key.endswith("/"):
-                yield from self.objects(folder + key)
-            else:
-                yield folder + key, self.read(folder + key)
-
-    def namespaces(self, parent: str = "") -> Iterator[str]:
-        """Yield a namespace and its descendants, as path prefixes."""
-        yield parent
-        for child in self.read(f"{parent}sys/namespaces/").get("keys", ()):
-            yield from self.namespaces(parent + child.removesuffix("/") + "/")
-
-    def mounts(self, *types: str) -> Iterator[Mount]:
-        """Yield the mounts of these types, or of all types."""
-        for namespace in self.namespaces():
-            for table, prefix in (("sys/mounts", ""), ("sys/auth", "auth/")):
-                for path, entry in self.read(namespace + table).items():
-                    kind = "sys" if prefix + path == "sys/" else prefix + entry["type"].removeprefix("ns_")
-                    if not types or kind in types:
-                        yield Mount(namespace, namespace + prefix + path, kind, entry)
 
     @cached_property
     def feature_level(self) -> dict[str, Any]:

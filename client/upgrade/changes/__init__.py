@@ -2,9 +2,16 @@
 
 To add a case, write a function that yields the affected paths, and add a `Check` to the `CHECKS` of its subject's
 module. Give it an example in tests/support/upgrade_examples/, and a row in docs/operations/upgrade-check.md.
-The function reads the previous release's responses. With `in_vault`, it also reads those of this release and of Vault.
+The function reads the previous release's responses.
+
+The previous release treats the objects of `common/migration/stricter/` as Vault does, so those are checks too.
 """
 
 from holdfast.client.upgrade.changes import vault_forms
+from holdfast.client.upgrade.check import Check
+from holdfast.common.migration.stricter import DIFFERENCES
 
-CHANGES = (*vault_forms.CHECKS,)
+CHANGES = (
+    *(Check(difference.area, difference.find, difference.advice) for difference in DIFFERENCES),
+    *vault_forms.CHECKS,
+)

@@ -4,9 +4,10 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from holdfast.client.upgrade.check import Check, Findings
-from holdfast.client.upgrade.survey import Mount, Survey, is_kv_v1
+from holdfast.client.upgrade.survey import Survey, is_kv_v1
 from holdfast.common import extended_key_usages as usages
 from holdfast.common.globs import matches_glob
+from holdfast.common.migration.inventory import Mount
 
 type _Find = Callable[[Survey], Findings]
 

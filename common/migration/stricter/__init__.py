@@ -1,0 +1,8 @@
+"""The stored objects that Holdfast treats more strictly than Vault. An import and a rollback report them.
+
+Each subject has a module with its `DIFFERENCES`.
+"""
+
+from holdfast.common.migration.stricter.difference import Difference
+
+DIFFERENCES: tuple[Difference, ...] = ()
