@@ -11,12 +11,14 @@ import msgspec
 
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.login_metadata import find_login_alias, with_login_metadata
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.provisional import provisional_prefix
 from holdfast.core.identity_templates import AliasFacts, EntityPolicies, GroupFacts, Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry
+from holdfast.core.tokens.entries import Ceiling
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.shared_values import SharedValues
 from holdfast.storage.transaction import Transaction
@@ -26,11 +28,31 @@ _get_role_fields = attrgetter(*_ROLE_FIELDS)
 
 
 async def with_identity(txn: Transaction, token: AuthenticatedToken) -> AuthenticatedToken:
-    """Return the token with its entity's policies attached. Raises PermissionDenied like `policies_of`."""
-    if not token.entry.entity_id or token.identity is not None:
-        return token
-    identity = await cached_policies_of(txn, token.scope, token.entry.entity_id)
-    return dataclasses.replace(token, entry=_share_role_fields(token.entry, txn.shared_values), identity=identity)
+    """Return the token with its entity and its ceilings attached. Raises PermissionDenied like `policies_of`."""
+    entry = token.entry
+    if entry.entity_id and token.identity is None:
+        identity = await cached_policies_of(txn, token.scope, entry.entity_id)
+        identity = with_login_metadata(identity, await find_login_alias(txn, token.scope, entry, identity))
+        token = dataclasses.replace(token, entry=_share_role_fields(entry, txn.shared_values), identity=identity)
+    if entry.ceilings:
+        creators = [await _load_creator(txn, token, ceiling) for ceiling in entry.ceilings]
+        token = dataclasses.replace(token, ceilings=tuple(creators))
+    return token
+
+
+async def _load_creator(txn: Transaction, token: AuthenticatedToken, ceiling: Ceiling) -> AuthenticatedToken:
+    """Return a stand-in for one of a token's creators."""
+    entry = msgspec.structs.replace(token.entry, policies=ceiling.policies, ceilings=msgspec.UNSET)
+    identity = token.identity
+    if ceiling.entity_id:
+        try:
+            entity = await cached_policies_of(txn, token.scope, ceiling.entity_id)
+        except PermissionDenied:  # an orphan outlives its creator, whose templates then have no values
+            identity = None
+        else:
+            subject = with_login_metadata(entity, ceiling.login_alias).subject
+            identity = EntityPolicies(entity.entity_id, subject, {})
+    return AuthenticatedToken(token.hash, entry, token.scope, identity, token.expires_at)
 
 
 def _share_role_fields(entry: TokenEntry, shared: SharedValues) -> TokenEntry:

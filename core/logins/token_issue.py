@@ -4,6 +4,8 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
+import msgspec
+
 from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.identity.sites import site_of
@@ -15,8 +17,9 @@ from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import store, tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import auth_of
-from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
+from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, LoginAlias, TokenEntry, smaller
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -94,6 +97,10 @@ async def issue(
     type_ = token_type(login, mount)
     ttl_s, warnings = initial_ttl(login, mount, system_s, default_s)
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
+    login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
+    if entity_id and await txn.feature_level() >= FeatureLevel.V0_10:
+        is_same = login.alias_metadata == login.metadata
+        login_alias = LoginAlias(mount.accessor, None if is_same else login.alias_metadata)
     entry = TokenEntry(
         accessor="" if type_ is TokenType.BATCH else store.new_accessor(random_bytes),
         type=type_.value,
@@ -112,6 +119,7 @@ async def issue(
         path=at.path,
         mount=mount.uuid,
         entity_id=entity_id,
+        login_alias=login_alias,
     )
     if type_ is TokenType.BATCH:
         token = batch.seal(entry, scope, unstored_identity)

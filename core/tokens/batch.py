@@ -16,6 +16,7 @@ rotate-config -keep-terms` keeps old terms, and so their tokens.
 
 from collections.abc import Callable, Container
 from datetime import datetime
+from operator import attrgetter
 
 import msgspec
 
@@ -23,7 +24,7 @@ from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
-from holdfast.core.tokens.entries import TokenEntry
+from holdfast.core.tokens.entries import Ceiling, LoginAlias, TokenEntry
 from holdfast.core.tokens.store import AuthenticatedToken, effective_expiration
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unavailable
 from holdfast.storage.barrier import Barrier
@@ -60,12 +61,30 @@ class _Payload(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 
 class _PayloadWithIdentity(_Payload, frozen=True):
-    """Decodes every token, but encodes only one whose entity is not stored (`core/logins/fenced.py`)."""
+    """The payload of a token whose entity is not stored (`core/logins/fenced.py`)."""
 
     identity: EntityPolicies | None = None
 
 
+class _OptionalFields(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The fields of `TokenEntry` that are unset below feature level 9, whose nodes reject a payload with them."""
+
+    ceilings: tuple[Ceiling, ...] | msgspec.UnsetType = msgspec.UNSET
+    login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
+
+
+_NO_OPTIONAL_FIELDS = _OptionalFields()
+
+
+class _FullPayload(_PayloadWithIdentity, frozen=True):
+    """Decodes every token, but encodes only one that has an optional field."""
+
+    optional: _OptionalFields = _NO_OPTIONAL_FIELDS
+
+
 _FIELDS = tuple(name for name in _Payload.__struct_fields__ if name != "format")
+
+_get_optional_fields = attrgetter(*_OptionalFields.__struct_fields__)
 
 
 class BatchTokens:
@@ -86,7 +105,10 @@ class BatchTokens:
         """
         fields = {name: getattr(entry, name) for name in _FIELDS}
         payload = _Payload(_FORMAT, **fields)
-        if identity is not None:
+        optional = _OptionalFields(*_get_optional_fields(entry))
+        if optional != _NO_OPTIONAL_FIELDS:
+            payload = _FullPayload(_FORMAT, **fields, identity=identity, optional=optional)
+        elif identity is not None:
             payload = _PayloadWithIdentity(_FORMAT, **fields, identity=identity)
         plain = msgspec.msgpack.encode(payload)
         token = BATCH_PREFIX + encode_unpadded(self._barrier().encrypt(_purpose(scope), plain)) + _suffix(scope)
@@ -109,7 +131,7 @@ class BatchTokens:
         payload = await self._decrypt(token, scope)
         if payload is None:
             return None
-        fields = {name: getattr(payload, name) for name in _FIELDS}
+        fields = {name: getattr(payload, name) for name in _FIELDS} | msgspec.structs.asdict(payload.optional)
         entry = TokenEntry(accessor="", type="batch", creation_ttl_s=payload.ttl_s, **fields)
         expires_at = await effective_expiration(view, entry, mounted)
         return AuthenticatedToken("", entry, scope, identity=payload.identity, expires_at=expires_at)
@@ -121,7 +143,7 @@ class BatchTokens:
         lookup = await self.authenticate(view, token, mounted=mounted, scope=scope)
         return None if lookup is None or lookup.expires_at <= now else lookup
 
-    async def _decrypt(self, token: str, scope: Scope) -> _PayloadWithIdentity | None:
+    async def _decrypt(self, token: str, scope: Scope) -> _FullPayload | None:
         if len(token) > BATCH_CHARS_MAX:
             return None
         if not token.endswith(_suffix(scope)):
@@ -145,7 +167,7 @@ class BatchTokens:
         except Corruption:  # invalid client input, not storage corruption
             return None
         try:
-            payload = msgspec.msgpack.decode(plain, type=_PayloadWithIdentity)
+            payload = msgspec.msgpack.decode(plain, type=_FullPayload)
         except MALFORMED:
             return None
         return payload if payload.format == _FORMAT else None

@@ -15,6 +15,29 @@ DEFAULT_TTL_S = LONGEST_TTL_S
 _CREATION_PATHS = ("auth/token/create", "auth/token/access-key")
 
 
+class LoginAlias(msgspec.Struct, frozen=True, array_like=True):
+    """The entity alias of a login, as that login described it (`identity/login_metadata.py`)."""
+
+    accessor: str
+    """The accessor of the auth method."""
+    metadata: dict[str, str] | None = None
+    """None in a login token whose own metadata is the same."""
+
+    def with_default(self, metadata: dict[str, str]) -> LoginAlias:
+        """Return the alias with its metadata spelled out. metadata: that of the login's token."""
+        return LoginAlias(self.accessor, metadata) if self.metadata is None else self
+
+
+class Ceiling(msgspec.Struct, frozen=True, array_like=True):
+    """The access of a token's creator, which the token cannot exceed (`ceilings.py`)."""
+
+    policies: tuple[str, ...]
+    entity_id: str = ""
+    """The creator's entity if the token lacks it. It only fills templates: its policies are among `policies`."""
+    login_alias: LoginAlias | None = None
+    """The creator's login, if `entity_id` is set."""
+
+
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     """A stored token. Durations are in seconds; 0 means unset.
 
@@ -64,6 +87,10 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The use limit at creation, which Vault reports at a renewal; unset for none or one."""
     creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """Who created it with another token (`plugin/internal/creations.py`)."""
+    ceilings: tuple[Ceiling, ...] | msgspec.UnsetType = msgspec.UNSET
+    """One for each creator in its descent that had a policy or an entity that it did not pass on."""
+    login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
+    """Set in a token that has an entity and no parent. A child uses that of its oldest ancestor."""
 
     @property
     def has_unknown_creator(self) -> bool:

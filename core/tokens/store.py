@@ -85,6 +85,7 @@ class AuthenticatedToken:
 
     identity: the policies from its entity; None if it has no entity or they were not loaded.
     expires_at: the earliest expiration of the token and its ancestors.
+    ceilings: a stand-in for each creator in `entry.ceilings`, loaded with `identity`. A request needs access for all.
     """
 
     hash: str
@@ -92,6 +93,7 @@ class AuthenticatedToken:
     scope: Scope = ROOT
     identity: EntityPolicies | None = None
     expires_at: datetime = NEVER
+    ceilings: tuple[AuthenticatedToken, ...] = ()
 
     @cached_property
     def policies(self) -> tuple[str, ...]:
@@ -124,6 +126,7 @@ class AuthenticatedToken:
             token=token,
             facts=None if identity is None else identity.subject,
             token_hash=self.hash,
+            ceilings=self.ceilings,
         )
 
 
@@ -301,12 +304,20 @@ async def revoke_orphaning(view: StorageView, token: AuthenticatedToken, *, chil
             f"the token has over {children_max} children, too many to orphan in one request: revoke it"
             " together with them"
         )
+    oldest = (token.entry, *await load_ancestors(view, token.entry))[-1]
     for child in children:
         record = await view.get(f"id/{child}")
         if record is not None:
-            view.put(f"id/{child}", encode(msgspec.structs.replace(decode(record), parent="", orphan=True)))
+            view.put(f"id/{child}", encode(_orphaned(decode(record), oldest)))
         view.delete(f"child/{token.hash}/{child}")
     await revoke(view, token)
+
+
+def _orphaned(child: TokenEntry, oldest: TokenEntry) -> TokenEntry:
+    """Return a token without its parent. It keeps the login of its oldest ancestor, whose entity it has."""
+    if oldest.login_alias is not msgspec.UNSET and oldest.entity_id == child.entity_id:
+        child = msgspec.structs.replace(child, login_alias=oldest.login_alias.with_default(oldest.metadata))
+    return msgspec.structs.replace(child, parent="", orphan=True)
 
 
 async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:

@@ -161,6 +161,7 @@ class Caller:
     scope: the token's namespace.
     token, token_hash: the token entry and its storage name. For the core's own engines only.
     facts: the identity attributes for templates (`helpers/identity_templates.py`).
+    ceilings: the creators whose access the token cannot exceed, as in `AuthenticatedToken`. For the core only.
     """
 
     accessor: str = field(default="", repr=False)
@@ -174,6 +175,7 @@ class Caller:
     token: Any = field(default=None, repr=False)
     facts: Any = field(default=None, repr=False)
     token_hash: str = field(default="", repr=False)
+    ceilings: tuple[Any, ...] = field(default=(), repr=False)
 
 
 async def nothing_allowed(operation: Operation, path: str) -> bool:  # noqa: ARG001
