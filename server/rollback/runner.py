@@ -24,6 +24,7 @@ from holdfast.server.rollback.copiers.static_roles import carry_static_roles
 from holdfast.server.rollback.copiers.tokens import carry_leases, carry_tokens
 from holdfast.server.rollback.copiers.transit import carry_transit
 from holdfast.server.rollback.copiers.tuning import carry_token_key
+from holdfast.server.rollback.effects import report_changed_effects
 from holdfast.server.rollback.report import Report, Severity
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.target import Target, mark
@@ -104,6 +105,7 @@ class Rollback:
         )
         namespaces = await carry_namespaces(run)
         await _report_limits(namespaces[0])
+        await report_changed_effects(run)
         if signs := " and ".join(self.target.signs_of_age):
             reason = f"Vault may be older than the import's snapshot, because it {signs}: restore that snapshot"
             namespaces[0].confirm(Severity.OPEN, "older copy", "vault", reason)

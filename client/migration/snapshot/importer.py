@@ -17,6 +17,8 @@ from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig
 from holdfast.client.migration.snapshot.translators.catalog import Catalog, Plugin
+from holdfast.client.upgrade.survey import read_inventory
+from holdfast.common.migration.stricter.findings import find_changed_effects
 from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:
@@ -101,6 +103,8 @@ def run_import(
     except SnapshotError as error:  # the exit code of a local error would claim that nothing was changed
         raise FailedPrecondition(error.message) from error
     manifest.store(client, barrier)
+    progress("Finding the objects that have another effect than in Vault")
+    report.findings += find_changed_effects(partial(read_inventory, client), lambda difference: difference.advice)
     finish_import(client, report)
     return report
 
