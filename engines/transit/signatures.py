@@ -29,6 +29,7 @@ _HASHES: dict[str, type[hashes.HashAlgorithm]] = {
     **{f"sha3-{bits}": getattr(hashes, f"SHA3_{bits}") for bits in (224, 256, 384, 512)},
 }
 HASHES = tuple(_HASHES)
+_DIGEST_SIZES = frozenset(algorithm().digest_size for algorithm in _HASHES.values())
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,7 +56,7 @@ def hashlib_name(algorithm: str) -> str:
 class SignatureOptions:
     """Signature options. `algorithm` and `salt` apply to RSA. `prehashed` means that the input is already a digest.
 
-    any_digest: as in Vault, a digest may have any length with ECDSA, and fails the verification with RSA.
+    any_digest: as in Vault, a digest need not match `hash` with ECDSA, and fails the verification with RSA.
     """
 
     hash: str = "sha2-256"
@@ -156,6 +157,12 @@ def digest_for(kind: KeyType, data: bytes, form: SignatureOptions) -> bytes:
     if not (_has_digest_length(data, form) or (form.any_digest and kind.family is Family.ECDSA and data)):
         raise InvalidArgument(
             f"with prehashed, input must be a {form.hash} digest", field="input", details=UNSUITABLE_KEY
+        )
+    if kind.family is Family.ECDSA and 8 * len(data) > kind.size and len(data) not in _DIGEST_SIZES:
+        raise InvalidArgument(
+            f"with prehashed, ECDSA would cover only the first {kind.size} bits of this input, which is no digest:"
+            " send its digest, or omit prehashed",
+            field="input",
         )
     return data
 

@@ -104,7 +104,7 @@ def use_asymmetric_keys(api: Session) -> None:
     api.reject("transit/decrypt/rsa", ciphertext=f"vault:v1:{DATA}")
     api.reject("transit/sign/rsa", input=DATA, prehashed=True)
     api.reject("transit/sign/rsa", input=DATA, salt_length=999)
-    for size in (5, 20, 48, 64, 70):
+    for size in (5, 20, 48, 64):
         digest = {"input": base64.b64encode(bytes(range(size))).decode(), "prehashed": True}
         signature = api.post("transit/sign/ecdsa-p256-copy", **digest)["data.signature"]
         assert all(api.post("transit/verify/ecdsa-p256-copy", **digest, signature=signature).values("data.valid"))

@@ -61,7 +61,7 @@ def draw_operation(dice: Dice, settings: Mapping[str, Any]) -> KeyOperation:
         options |= dice.some(0.6, hash_algorithm=_HASHES)
         if dice.chance(0.3):
             options |= {"hash_algorithm": "none", "prehashed": True, "signature_algorithm": "pkcs1v15"}
-            data = _draw_base64(dice, dice.choice((17, 32, 80)))
+            data = _draw_base64(dice, dice.choice((17, 32, 80 if is_rsa else 64)))
     return KeyOperation("sign", {"input": data, **options})
 
 

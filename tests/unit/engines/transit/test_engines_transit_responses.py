@@ -56,6 +56,18 @@ async def test_vaults_special_cases_do_not_apply_to_grpc() -> None:
     assert (await node.ask("update", "transit/hash", {"input": "aGk=", "format": None}))["sum"]
 
 
+@pytest.mark.parametrize("options", [{}, {"hash_algorithm": "none", "signature_algorithm": "pkcs1v15"}])
+async def test_ecdsa_covers_no_truncated_message(options: dict[str, str]) -> None:
+    node = await CoreNode(engines=[TransitEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/transit", {"type": "transit"})
+    await node.ask("update", "transit/keys/a", {"type": "ecdsa-p256"})
+    start, message = ({"input": "A" * size, "prehashed": True, **options} for size in (64, 100))
+    signature = (await node.respond("update", "transit/sign/a", start, vault_api=True)).data["signature"]
+    for path, data in (("sign", message), ("verify", message | {"signature": signature})):
+        with pytest.raises(InvalidArgument, match="only the first 256 bits"):
+            await node.respond("update", f"transit/{path}/a", data, vault_api=True)
+
+
 async def test_undeclared_fields_of_batch_items_are_ignored() -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
