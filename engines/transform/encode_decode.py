@@ -380,9 +380,7 @@ async def _remove_by_value(work: _BatchContext, item: Mapping[str, Any]) -> dict
     selects, exact = _select_expirations(item)
     kept, more = await store.remove_of_value(item["value"], selects)
     if exact == 0 and (kept or more):
-        work.warnings.add(
-            "tokens that have an expiration time were not deleted: repeat the request with expiration=any"
-        )
+        work.rejection = "tokens that have an expiration time were not deleted: repeat the request with expiration=any"
     if more and exact is not None and store.transformation.convergent:
         await store.remove(store.convergent_token(item["value"], exact))
         return {}

@@ -1,5 +1,6 @@
 """Changes that would break decoding, transformations that are already unsafe, and deletion by value."""
 
+from contextlib import nullcontext
 from string import digits
 from typing import Any
 
@@ -11,7 +12,7 @@ from support.node.engines import mounted_node
 from holdfast.core.plugin.records import save
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transform.records import Template
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 PATTERN = r"(\d{4})-(\d{4})"
 VALUE = "2718-2818"
@@ -175,12 +176,12 @@ async def test_missing_part_is_listed_until_it_is_written_again(path: str) -> No
 
 @pytest.mark.parametrize("convergent", [False, True])
 @pytest.mark.parametrize("max_ttl", [0, 3600])
-async def test_deletion_by_value_removes_a_token_or_warns(convergent: bool, max_ttl: int) -> None:
+async def test_deletion_by_value_removes_a_token_or_fails(convergent: bool, max_ttl: int) -> None:
     node = await transform_node({"type": "tokenization", "convergent": convergent, "max_ttl": max_ttl})
     token = await encode(node)
     for selection, is_kept in (({}, max_ttl > 0), ({"expiration": "any"}, False)):
-        response = await node.respond("delete", "transform/tokenized/r", {"value": VALUE, **selection})
-        assert bool(response.warnings) is is_kept
+        with pytest.raises(HoldfastError, match="were not deleted") if is_kept else nullcontext():
+            await node.ask("delete", "transform/tokenized/r", {"value": VALUE, **selection})
         assert await node.ask("update", "transform/validate/r", token) == {"valid": is_kept}
 
 
