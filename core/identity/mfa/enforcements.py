@@ -117,6 +117,11 @@ class EnforcementPaths:
                 " identity_group_ids or identity_entity_ids",
                 field="auth_method_accessors",
             )
+        if names := {one for one in enforcement.accessors if not one.startswith("auth_")} - set(before.accessors):
+            raise InvalidArgument(
+                f"{min(names)} is no accessor, so it would require MFA of nobody: see `holdfast auth list`",
+                field="auth_method_accessors",
+            )
         types = set(self._types) - {BINARY_TYPE}
         if unknown := {
             one for one in set(enforcement.types) - types if not await catalog.select(tree, "auth", one, "")
@@ -143,7 +148,7 @@ _RECORD_FIELDS = {
 
 
 async def _unknown_target_warnings(txn: Transaction, scope: Scope, enforcement: Enforcement) -> tuple[str, ...]:
-    """Return a warning about targets that are not in this namespace. They take effect only if a descendant has them."""
+    """Return a warning about targets that are not in this namespace. A descendant or a secondary may have them."""
     accessors = {mount.accessor for mount in (await mount_table(txn, scope)).mounts.values()}
     directory = Directory(txn.view(identity_prefix(scope)))
     unknown = [
@@ -151,7 +156,7 @@ async def _unknown_target_warnings(txn: Transaction, scope: Scope, enforcement: 
         *[item for item in enforcement.groups if await directory.group(item) is None],
         *[item for item in enforcement.entities if await directory.entity(item) is None],
     ]
-    prefix = "not found in this namespace, so they take effect only if they belong to a child namespace: "
+    prefix = "not found in this namespace, so they take effect only in a child namespace or a secondary that has them: "
     return (prefix + ", ".join(unknown),) if unknown else ()
 
 

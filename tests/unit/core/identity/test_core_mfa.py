@@ -408,6 +408,14 @@ async def test_ineffective_mfa_config_is_rejected(
         await person.node.ask("update", f"identity/mfa/{path}", data)
 
 
+@pytest.mark.parametrize("name", ["userpass", "userpass/", "auth/userpass"])
+async def test_a_path_in_place_of_an_accessor_is_rejected(name: str) -> None:
+    person = await alice()
+    asked = {"mfa_method_ids": person.method, "auth_method_accessors": name}
+    with pytest.raises(InvalidArgument, match="is no accessor"):
+        await person.node.ask("update", "identity/mfa/login-enforcement/x", asked)
+
+
 async def test_unknown_accessor_causes_warning() -> None:
     person = await alice()
     asked = {"mfa_method_ids": person.method, "auth_method_accessors": "auth_userpass_00000000"}
