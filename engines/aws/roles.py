@@ -47,6 +47,7 @@ _VALID_CREDENTIAL_TYPES: Mapping[str, tuple[str, ...]] = {
     "iam_groups": (USER, ASSUMED, FEDERATED),
     "user_path": (USER,),
     "permissions_boundary_arn": (USER,),
+    "mfa_serial_number": (SESSION,),
 }
 """The credential types for which each parameter is valid."""
 
@@ -88,19 +89,19 @@ class Roles(Folder[Role]):
 
 
 def role_risks(role: Role) -> list[insecure.Risk]:
-    """Return the risks of a role: blank permissions, and an MFA device that some of its credentials do not need."""
-    risks = [
+    """Return the risks of a role, which are its blank permissions."""
+    return [
         insecure.Risk(name, f"{name} has only blank entries, so the role issues nothing", _BLANK_REMEDY)
         for name in _find_blank_lists(role)
     ]
-    if role.mfa_serial_number and role.credential_types != (SESSION,):
-        problem = "mfa_serial_number applies only to session_token, so other credentials are issued without an MFA code"
-        risks.append(insecure.Risk("mfa_serial_number", problem, "remove it, or use credential_type=session_token"))
-    return risks
 
 
 def check_issuable(role: Role) -> None:
-    """Raise FailedPrecondition for blank permissions. Without a session policy, AWS would apply no restriction."""
+    """Raise FailedPrecondition for a stored role whose credentials would lack one of its restrictions."""
+    if role.mfa_serial_number and role.credential_types != (SESSION,):
+        raise FailedPrecondition(
+            "the role has mfa_serial_number, but only session_token can require an MFA code: remove the parameter"
+        )
     if names := _find_blank_lists(role):
         raise FailedPrecondition(f"the role's {names[0]} has only blank entries: {_BLANK_REMEDY}")
 

@@ -3,6 +3,7 @@
 Each subject has a module with its `DIFFERENCES`.
 """
 
+from holdfast.common.migration.stricter import engine_settings
 from holdfast.common.migration.stricter.difference import Difference
 
-DIFFERENCES: tuple[Difference, ...] = ()
+DIFFERENCES: tuple[Difference, ...] = (*engine_settings.DIFFERENCES,)

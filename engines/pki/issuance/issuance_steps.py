@@ -199,8 +199,13 @@ def check_templates(urls: Urls, switch: str) -> tuple[str, ...]:
 
 
 async def expand_urls(view: StorageView, urls: Urls, issuer_id: str) -> Urls:
-    """Expand the templates in URLs. Raise InvalidArgument if a template's value is empty."""
+    """Expand the templates in URLs. Raise InvalidArgument if templating is off, or a template's value is empty."""
     if not urls.templating:
+        if any("{{" in url for url in _all_urls(urls)):
+            raise InvalidArgument(
+                "the certificate would get a URL with an unexpanded template: set enable_templating=true at"
+                " config/urls, or enable_aia_url_templating=true if the issuer has its own URLs"
+            )
         return urls
     own = await cluster_urls.load(view)
     variables = dict(zip(_VARIABLES, (issuer_id, own.path, own.aia_path), strict=True))

@@ -343,7 +343,7 @@ resources:
       credential_type: iam_user
       policy_document: '{"Version":"2012-10-17","Statement":[]}'
       permissions_boundary_arn: "arn:aws:iam::123456789012:policy/boundary"
-      mfa_serial_number: "arn:aws:iam::123456789012:mfa/ada"
+      mfa_serial_number: null
       user_path: /apps/
       default_sts_ttl: null
       max_sts_ttl: null
@@ -353,7 +353,9 @@ resources:
     alternatives:
       assumed: {credential_type: assumed_role, role_arns: ["arn:aws:iam::123456789012:role/deploy"], external_id: shop,
                 default_sts_ttl: 900, max_sts_ttl: 3600, session_tags: {Team: Shop}, user_path: null, iam_tags: null,
-                permissions_boundary_arn: null, mfa_serial_number: null}
+                permissions_boundary_arn: null}
+      session: {credential_type: session_token, mfa_serial_number: "arn:aws:iam::123456789012:mfa/ada", policy_arns: null,
+                policy_document: null, iam_groups: null, user_path: null, iam_tags: null, permissions_boundary_arn: null}
   aws_secret_backend_static_role:
     mount: aws
     setup:

@@ -6,6 +6,8 @@ import pytest
 from support.node.engines import mounted_node
 
 from holdfast.engines.aws import AwsEngine
+from holdfast.engines.aws.records import Role
+from holdfast.engines.aws.roles import check_issuable
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine
@@ -46,6 +48,14 @@ async def test_aws_request_outside_role_is_rejected(role: str, data: dict[str, s
     node = await mounted_node(AwsEngine(), AWS)
     with pytest.raises(InvalidArgument, match=message):
         await node.ask("update", f"aws/sts/{role}", data)
+
+
+async def test_aws_mfa_device_is_rejected_where_no_code_would_be_required() -> None:
+    node = await mounted_node(AwsEngine(), AWS)
+    with pytest.raises(InvalidArgument, match="mfa_serial_number is valid only for session_token"):
+        await node.ask("update", "aws/roles/web", {"mfa_serial_number": f"{ARN}:mfa/ada"})
+    with pytest.raises(FailedPrecondition, match="only session_token can require an MFA code"):
+        check_issuable(Role(credential_types=("iam_user",), mfa_serial_number=f"{ARN}:mfa/ada"))
 
 
 @pytest.mark.parametrize(

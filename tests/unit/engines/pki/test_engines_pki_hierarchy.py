@@ -90,11 +90,13 @@ async def test_template_that_would_not_be_expanded_is_rejected(path, data):
     ("operation", "path", "switch"),
     [("update", "pki/config/urls", "enable_templating"), ("patch", "pki/issuer/default", "enable_aia_url_templating")],
 )
-async def test_template_is_accepted_before_templating_is_enabled_with_a_warning(operation, path, switch):
+async def test_template_is_accepted_before_templating_is_enabled_but_reaches_no_certificate(operation, path, switch):
     node = await pki()
     await node.ask("update", "pki/config/cluster", {"path": "http://ca.test"})
     [warning] = (await node.respond(operation, path, {"ocsp_servers": "{{cluster_path}}/ocsp"})).warnings
     assert f"would not be expanded: set {switch}=true" in warning
+    with pytest.raises(InvalidArgument, match="unexpanded template"):
+        await issued(node)
     assert not (await node.respond(operation, path, {switch: True})).warnings
     assert b"http://ca.test/ocsp" in (await issued(node)).tbs_certificate_bytes
 

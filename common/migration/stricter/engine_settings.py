@@ -1,0 +1,42 @@
+"""Settings of engines that Vault stores although they cannot take effect."""
+
+from collections.abc import Iterator
+
+from holdfast.common.migration.inventory import Inventory
+from holdfast.common.migration.stricter.difference import Difference
+
+_URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
+
+
+def _find_unused_mfa_devices(inventory: Inventory) -> Iterator[str]:
+    for mount in inventory.mounts("aws"):
+        for path, role in inventory.objects(f"{mount.path}roles/"):
+            if role.get("mfa_serial_number") and role.get("credential_type") != "session_token":
+                yield path
+
+
+def _find_unexpanded_urls(inventory: Inventory) -> Iterator[str]:
+    for mount in inventory.mounts("pki"):
+        switches = {f"{mount.path}config/urls": "enable_templating"}
+        for issuer in inventory.read(f"{mount.path}issuers/").get("keys") or ():
+            switches[f"{mount.path}issuer/{issuer}"] = "enable_aia_url_templating"
+        for path, switch in switches.items():
+            settings = inventory.read(path)
+            if not settings.get(switch) and any("{{" in url for name in _URLS for url in settings.get(name) or ()):
+                yield f"{path}: {switch} is false"
+
+
+DIFFERENCES = (
+    Difference(
+        "AWS MFA",
+        _find_unused_mfa_devices,
+        "These roles issue nothing, because mfa_serial_number applies only to session_token. Remove the parameter.",
+        "Vault issues this role's credentials without an MFA code.",
+    ),
+    Difference(
+        "PKI URL templates",
+        _find_unexpanded_urls,
+        "No certificate is issued with these URLs, because their templates are not expanded. Enable templating.",
+        "Vault puts the unexpanded templates into certificates.",
+    ),
+)
