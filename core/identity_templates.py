@@ -105,6 +105,8 @@ class Subject:
     """The names of the entities that were merged into this one. Only denials use them."""
     former_names: tuple[str, ...] = field(default=(), repr=False)
     """The names that it or a merged entity had before a rename. Only denials use them."""
+    lapsed_groups: tuple[GroupFacts, ...] = field(default=(), repr=False)
+    """The external groups that restrict it but grant nothing (`identity/external_groups.py`)."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -120,6 +122,8 @@ class EntityPolicies:
     entity_id: str
     subject: Subject = field(repr=False)
     sources: Mapping[str, tuple[str, ...]] = field(repr=False)
+    restrictions: tuple[str, ...] = field(default=(), repr=False)
+    """The sorted names of the policies that only its lapsed groups have. They restrict, and grant nothing."""
 
     @property
     def policies(self) -> tuple[str, ...]:

@@ -205,7 +205,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     alias_custom_metadata: the custom metadata of the entity alias, if the login creates it.
     known: internal data that the method needs at renewal. It is never returned to clients.
     groups: the client's external group names, which replace its memberships in the mount's external groups. None
-        means no groups at a login, and unchanged memberships at a renewal.
+        ends their grants but not their denials at a login, and changes nothing at a renewal.
     ttl_s: the initial TTL; 0 for the mount or system default.
     max_ttl_s: the limit for renewals; 0 for the system maximum.
     explicit_max_ttl_s: a hard limit on the token's lifetime.

@@ -387,8 +387,8 @@ async def _login_of(
     login = role.params.login(who, display_name=who, metadata=metadata, renewal_data=renewal_data)
     case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
     groups = added.groups
-    if groups is None:
-        if role.groups_claim and claims.claim(said, role.groups_claim) is None:  # a group's policies may deny access
+    if groups is None and role.groups_claim:
+        if claims.claim(said, role.groups_claim) is None:  # a group's policies may deny access
             raise LoginRejected("the claim in groups_claim is missing")
         groups = claims.groups(role, said)
     if is_oidc and (claimed_name := claims.readable_name(said)):

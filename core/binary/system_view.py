@@ -9,7 +9,7 @@ from holdfast.core.binary.storage import PluginStorage
 from holdfast.core.binary.translation import SECOND, json_object, seconds
 from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.directory import Directory
-from holdfast.core.identity.membership import groups_of
+from holdfast.core.identity.external_groups import memberships_of
 from holdfast.core.identity.provisional import find_entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountConfig, mount_table
@@ -84,8 +84,7 @@ class SystemView:
         """Return the direct and inherited groups of an entity of the mount's namespace."""
         directory = Directory((await self.storage.transaction()).view(identity_prefix(self._scope)))
         entity, reply = await directory.moved(entity_id.text) if entity_id.text else None, pb.BackendGroups()
-        direct, inherited = await groups_of(directory, entity.groups if entity else ())
-        for group in (*direct, *inherited):
+        for group in (await memberships_of(directory, entity)).current if entity else ():
             reply.groups.add(id=group.id, name=group.name, metadata=group.metadata, namespace_id=self._scope.id)
         return reply
 

@@ -58,6 +58,9 @@ class _SubView:
     async def feature_level(self) -> FeatureLevel:
         return await self._view.feature_level()
 
+    async def load_mounts(self) -> MountTable:
+        return await mounts(self._view)
+
 
 def identity_prefix(scope: Scope) -> str:
     """Return the storage prefix of a namespace's identity store."""
@@ -103,6 +106,14 @@ async def alias_mounts(ctx: HandlerContext, view: StorageView) -> MountTable:
     """Return the mounts that an alias can name: the namespace's mount table and the token auth method."""
     tokens = (await built_in_mounts(view, ctx.scope))[TOKEN_PATH]
     return MountTable({**(await mounts(view)).mounts, TOKEN_PATH: tokens})
+
+
+async def mounts_of_store(store: StorageView) -> MountTable:
+    """Return the mount table of an identity store's namespace. store: from `store_of`, or of `identity_prefix`."""
+    if isinstance(store, _SubView):
+        return await store.load_mounts()
+    assert isinstance(store, View), "the other views of an identity store belong to a transaction"
+    return await mounts(transaction_of(store).view(store.prefix.removesuffix(f"/{IDENTITY_NAME}")))
 
 
 async def mounts(view: StorageView) -> MountTable:

@@ -48,6 +48,9 @@ _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K.
 """
 
+_MEMBERSHIPS = ("groups", "lapsed_groups", "alias_generations")
+"""The attributes of an entity that describe its groups."""
+
 _LARGE_BYTES = 1024
 """Part of the stored format: only an entity with a longer record can have an entry in `entity-groups`."""
 
@@ -77,6 +80,11 @@ class Directory:
         self._groups: dict[str, Group | None] = {}
 
     # --- entities
+
+    @property
+    def view(self) -> StorageView:
+        """The storage of the identity store."""
+        return self._view
 
     async def entity(self, id_: str) -> Entity | None:
         """Return the entity with an ID, or None if it does not exist or was merged into another."""
@@ -197,7 +205,7 @@ class Directory:
                 return
             if await self._view.get(f"entity-groups/{entity.id}") is not None:
                 self._view.delete(f"entity-groups/{entity.id}")
-        self._view.put(path, encode(await self._with_settings_revision(path, entity, ("groups",))))
+        self._view.put(path, encode(await self._with_settings_revision(path, entity, _MEMBERSHIPS)))
 
     async def _with_settings_revision[Stored: (Entity, Group)](
         self, path: str, record: Stored, memberships: Sequence[str]

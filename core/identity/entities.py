@@ -8,8 +8,8 @@ import msgspec
 from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, delete_site_records, directory
 from holdfast.core.identity.directory import Directory, default_name, new_id
+from holdfast.core.identity.external_groups import memberships_of
 from holdfast.core.identity.letter_case import warn_of_other_case
-from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
 from holdfast.core.identity.names import readable_name
 from holdfast.core.identity.records import MERGED_MAX, Entity, with_former_names
@@ -141,7 +141,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
     """Return an entity in Vault's response format."""
-    direct, inherited = await groups_of(entities, entity.groups)
+    direct, inherited, lapsed = await memberships_of(entities, entity)
     return {
         "id": entity.id,
         "name": entity.name,
@@ -154,6 +154,7 @@ async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, 
         "direct_group_ids": [group.id for group in direct],
         "inherited_group_ids": [group.id for group in inherited],
         "group_ids": [group.id for group in (*direct, *inherited)],
+        **({"lapsed_group_ids": [group.id for group in lapsed]} if lapsed else {}),
         "merged_entity_ids": list(entity.merged) or None,
         "creation_time": rfc3339(entity.created),
         "last_update_time": rfc3339(entity.updated),

@@ -8,6 +8,7 @@ import msgspec
 from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount, drop_later
 from holdfast.core.identity.directory import GROUP_ALIAS_TAKEN, Directory, default_name, new_id
+from holdfast.core.identity.external_groups import with_alias
 from holdfast.core.identity.letter_case import warn_of_other_case
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
@@ -99,7 +100,7 @@ def group_paths() -> Sequence[PathSpec]:
                 Operation.READ: OperationSpec(_read_alias, "Read a group alias."),
                 Operation.UPDATE: OperationSpec(_write_alias, "Update a group alias.", _ALIAS, presentation=EDITS_ONLY),
                 Operation.DELETE: OperationSpec(
-                    _delete_alias, "Delete a group alias. Logins no longer add members to its group."
+                    _delete_alias, "Delete a group alias. Its group then grants nothing, but still denies."
                 ),
             },
             "A group alias, by ID.",
@@ -339,7 +340,8 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
         return Response()
     if owner is not None and owner.id != target.id:
         await groups.put_group(msgspec.structs.replace(owner, alias=None, updated=ctx.now), owner)
-    target = msgspec.structs.replace(target, alias=alias, updated=ctx.now, modify_index=_next_index(before))
+    target = await with_alias(groups, target, alias)
+    target = msgspec.structs.replace(target, updated=ctx.now, modify_index=_next_index(before))
     await groups.put_group(target, before)
     return Response(data={"id": alias.id, "canonical_id": target.id})
 

@@ -7,9 +7,9 @@ import msgspec
 import structlog
 
 from holdfast.core.identity.directory import Directory, default_name, new_id
-from holdfast.core.identity.membership import with_groups
+from holdfast.core.identity.external_groups import with_reported_groups
 from holdfast.core.identity.names import is_displayable
-from holdfast.core.identity.records import Alias, Entity, GroupType
+from holdfast.core.identity.records import Alias, Entity
 from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import Login, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
@@ -31,7 +31,7 @@ async def entity_of_login(
     now: datetime,
     random_bytes: Callable[[int], bytes],
     *,
-    groups: Sequence[str] = (),
+    groups: Sequence[str] | None = None,
     other_names: Sequence[str] = (),
     custom_metadata: Mapping[str, str] | None = None,
     claimed_name: str = "",
@@ -41,7 +41,7 @@ async def entity_of_login(
 
     view: the identity store of the mount's namespace.
     metadata: the auth method's metadata, stored on the alias.
-    groups: the login's external group names. The entity leaves the mount's other external groups.
+    groups: the login's external group names, which replace the mount's others. If None, those lapse instead.
     other_names: see `Login.other_aliases`.
     custom_metadata: stored on the alias only if it is new, as in Vault.
     claimed_name: see `Login.claimed_name`. If it is empty or cannot be displayed, the alias keeps its last one.
@@ -76,7 +76,7 @@ async def entity_of_login(
         entity = _with_updated_alias(existing, mount_accessor, name, dict(metadata), now)
     if is_displayable(claimed_name):
         entity = _with_claimed_name(entity, mount_accessor, claimed_name)
-    entity = await _with_external_groups(directory, entity, mount_accessor, groups)
+    entity = await with_reported_groups(directory, entity, mount_accessor, groups)
     if entity != existing:
         await directory.put_entity(entity, existing)
     if site is not None:
@@ -107,16 +107,15 @@ async def entities_of_aliases(directory: Directory, mount_accessor: str, names: 
 
 
 async def refresh_groups(view: StorageView, entity_id: str, mount_accessor: str, groups: Sequence[str] | None) -> None:
-    """Set an entity's membership in a mount's external groups, as at a token renewal.
-
-    groups: None if the auth method reports none at a renewal. The entity then leaves only the groups without an alias.
-    """
-    _check_group_count(groups or ())
+    """Set an entity's membership in a mount's external groups, as at a token renewal. None changes nothing."""
+    if groups is None:
+        return
+    _check_group_count(groups)
     directory = Directory(view)
     existing = await directory.moved(entity_id)
     if existing is not None:
         names = groups and await directory.imported_spellings("group", mount_accessor, groups)
-        entity = await _with_external_groups(directory, existing, mount_accessor, names)
+        entity = await with_reported_groups(directory, existing, mount_accessor, names)
         if entity != existing:
             await directory.put_entity(entity, existing)
 
@@ -146,24 +145,3 @@ def _with_claimed_name(entity: Entity, accessor: str, claimed_name: str) -> Enti
         for alias in entity.aliases
     )
     return msgspec.structs.replace(entity, aliases=aliases)
-
-
-async def _with_external_groups(
-    directory: Directory, entity: Entity, accessor: str, names: Sequence[str] | None
-) -> Entity:
-    login_groups = [group.id for group in await directory.groups_of_aliases(accessor, names or ())]
-    present = [group for group in [await directory.group(id_) for id_ in entity.groups] if group is not None]
-    # No mount can report a group that lost its alias, so a login to any mount ends that membership.
-    replaced = [
-        group.id
-        for group in present
-        if group.type is GroupType.EXTERNAL
-        and (group.alias is None or (names is not None and group.alias.mount_accessor == accessor))
-    ]
-    current, wanted = set(entity.groups), set(login_groups)
-    return await with_groups(
-        directory,
-        entity,
-        join=[id_ for id_ in login_groups if id_ not in current],
-        leave=[id_ for id_ in replaced if id_ not in wanted],
-    )

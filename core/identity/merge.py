@@ -13,6 +13,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.external_groups import with_standing_of
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import ALIASES_MAX, MERGED_MAX, Alias, Entity, with_former_names
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -54,6 +55,7 @@ async def merge(
     entity = msgspec.structs.replace(entity, merged_names=_merged_names(into, others))
     entity = with_former_names(entity, (name for source in others for name in source.former_names or ()))
     entity = await with_groups(directory, entity, join=[id_ for source in others for id_ in source.groups], leave=())
+    entity = with_standing_of(entity, (into, *others))
     for source in others:
         directory.drop_entity(source)
         await directory.move_mfa_secrets(source.id, into.id)

@@ -81,6 +81,10 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the entities that were merged into it, which denials still match."""
     former_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """The names that it or a merged entity had before a rename, oldest first."""
+    lapsed_groups: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """The IDs of the external groups that it left through a login that reported no groups (`external_groups.py`)."""
+    alias_generations: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
+    """By group ID, the `Group.alias_generation` at which a login last reported the group, unless that was 0."""
     written_policies: tuple[str, ...] = ()
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False
@@ -125,6 +129,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[str, ...] = ()
     parents: tuple[str, ...] = ()
     alias: Alias | None = None
+    alias_generation: int | msgspec.UnsetType = msgspec.UNSET
+    """How often the group has got another alias while it had members; unset for 0."""
     written_policies: tuple[str, ...] = ()
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False

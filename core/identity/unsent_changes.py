@@ -12,6 +12,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.external_groups import with_standing_of
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import Alias, Entity, Group, with_former_names
 from holdfast.core.plugin.bad_records import BadRecord
@@ -127,7 +128,7 @@ async def _combine_entities(merge: Merge, directory: Directory, serving: Entity,
     # The ID of a group that is not applied yet is ignored until then.
     groups = (await with_groups(directory, serving, join=joined, leave=left)).groups
     if not _has_unsent_settings(merge, other):
-        return replace(serving, groups=_union(groups, joined))
+        return with_standing_of(replace(serving, groups=_union(groups, joined)), (serving, other))
     was_disabled_since = serving.disabled and serving.updated >= merge.context.forked
     merged = replace(
         other,
@@ -140,6 +141,7 @@ async def _combine_entities(merge: Merge, directory: Directory, serving: Entity,
         settings_revision=serving.settings_revision,
         former_names=serving.former_names,
     )
+    merged = with_standing_of(merged, (serving, other))
     known = serving.former_names or ()
     names = [*(other.former_names or ()), *([serving.name] if serving.name != other.name else [])]
     merged = with_former_names(merged, [name for name in names if name not in known])

@@ -17,7 +17,7 @@ from holdfast.common import json_codec
 from holdfast.core import response_codec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
-from holdfast.core.identity.membership import groups_of
+from holdfast.core.identity.external_groups import memberships_of
 from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -139,8 +139,8 @@ async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingReq
     for one in waiting.approvals:
         entity = await directory.moved(one.entity_id)
         if entity is not None and not entity.disabled and (requester is None or entity.id != requester.id):
-            direct, inherited = await groups_of(directory, entity.groups)
-            current = {name for group in (*direct, *inherited) for name in (group.id, group.name)}
+            groups = (await memberships_of(directory, entity)).current
+            current = {name for group in groups for name in (group.id, group.name)}
             valid[entity.id] = msgspec.structs.replace(one, entity_id=entity.id, groups=one.groups & current)
     requester_id = waiting.entity_id if requester is None else requester.id
     return msgspec.structs.replace(waiting, entity_id=requester_id, approvals=tuple(valid.values()))

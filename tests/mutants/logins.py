@@ -38,8 +38,8 @@ MUTANTS = (
         Edit(
             "core/identity/login.py",
             "entity_of_login",
-            "await _with_external_groups(directory, entity, mount_accessor, groups)",
-            "await _with_external_groups(directory, entity, mount_accessor, groups) if groups else entity",
+            "await with_reported_groups(directory, entity, mount_accessor, groups)",
+            "await with_reported_groups(directory, entity, mount_accessor, groups) if groups else entity",
         ),
         ("tests/integration/auth/test_jwt_against_vault.py::test_login_without_groups_ends_external_memberships",),
     ),

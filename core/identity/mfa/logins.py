@@ -127,7 +127,8 @@ async def enforce_login_mfa(
     PermissionDenied.
     """
     settings = await EffectiveMfaSettings.of(txn, at.scope)
-    groups, entity_ids = {group.id for group in identity.subject.groups}, {entity_id}
+    groups = {group.id for group in (*identity.subject.groups, *identity.subject.lapsed_groups)}
+    entity_ids = {entity_id}
     if entity_id and any(item.entities for item in settings.enforcements()):
         entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
         entity_ids |= set() if entity is None else set(entity.merged)
@@ -203,7 +204,7 @@ async def _other_subjects(
 
 async def _matched_ids(directory: Directory, entity: Entity) -> tuple[set[str], set[str]]:
     """Return the entity IDs and the group IDs by which an enforcement can match an entity."""
-    direct, inherited = await groups_of(directory, entity.groups)
+    direct, inherited = await groups_of(directory, (*entity.groups, *(entity.lapsed_groups or ())))
     return {entity.id, *entity.merged}, {group.id for group in (*direct, *inherited)}
 
 

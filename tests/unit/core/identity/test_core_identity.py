@@ -688,7 +688,7 @@ async def test_members_leave_an_external_group_that_lost_its_alias(change: str, 
     assert (await node.ask("read", "auth/token/lookup-self", token=token))["identity_policies"] == ["staff"]
 
 
-async def test_renewal_that_reports_no_groups_ends_only_memberships_without_an_alias() -> None:
+async def test_membership_ends_with_its_alias_and_not_with_a_renewal_that_reports_no_groups() -> None:
     identity = Identity(await CoreNode(methods=[UserpassMethod()]).bootstrap())
     node = identity.node
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
