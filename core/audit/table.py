@@ -1,10 +1,10 @@
 """The table of enabled audit devices: one record, `local/audit/devices`. Performance secondaries have their own."""
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping
 
 import msgspec
 
-from holdfast.common.spelling import is_near_miss
+from holdfast.common.spelling import find_intended, mentions_tls
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.hashing import AUDIT_PREFIX
 from holdfast.core.plugin.fields import Boolean
@@ -92,12 +92,6 @@ def _read_switch(options: Mapping[str, str], name: str) -> bool | None:
     return value
 
 
-def _is_mistake(name: str, known: Set[str]) -> bool:
-    """Return whether an unknown option is a misspelled one, or asks for TLS that the device would not use."""
-    name = name.lower()
-    return "tls" in name or "ssl" in name or any(is_near_miss(name, other) for other in known)
-
-
 def new_device(
     types: Mapping[str, AuditDeviceType],
     *,
@@ -126,9 +120,11 @@ def new_device(
     known = {*accepted, *_SWITCHES, *_ONLY_VALUES}
     unknown = options.keys() - known
     if vault_api:
-        unknown = {name for name in unknown if options[name] and _is_mistake(name, known)}
+        unknown = {name for name in unknown if options[name] and (mentions_tls(name) or find_intended(name, known))}
     if unknown and not is_import:
-        raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
+        intended = find_intended(min(unknown), known)
+        advice = f"did you mean {intended}?" if intended else f"it accepts: {', '.join(accepted)}"
+        raise InvalidArgument(f"the device has no such option; {advice}", field="options")
     switches = {name: _read_switch(options, name) for name in _SWITCHES}
     for name, value in _ONLY_VALUES.items():
         if switches[name] if name in switches else (options.get(name) or value).lower() != value:

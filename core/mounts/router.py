@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.mounts import read_forms
+from holdfast.core.mounts.misspelled_parameters import check_names
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.read_only_routes import ReadOnlyRoutes
 from holdfast.core.mounts.scope import ROOT, Scope
@@ -331,6 +332,8 @@ def parse_parameters(
     data, ignored = request.data, tuple[str, ...]()
     if (request.vault_api or request.ignore_unknown) and not free_form:
         data, ignored = declared_only(data, declared, endpoint, path=request.path)
+    elif not (free_form or data.keys() <= declared.keys()):
+        check_names(data, declared, *endpoint)
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
+from holdfast.core.mounts.misspelled_parameters import check_names
 from holdfast.core.mounts.vault_parameters import Rejected, classify
 from holdfast.core.plugin.fields import Field, Object, OtherParameters, repeats_path
 from holdfast.core.plugin.helpers.batches import ITEMS_MAX, Batch
@@ -26,8 +27,16 @@ def declared_only(
     """Return the declared parameters and the names of non-empty undeclared ones, including those of nested objects.
 
     Vault ignores unknown parameters, and its clients rely on that. Raises InvalidArgument for a parameter that Vault
-    implements and that is unsafe to ignore.
+    implements and that is unsafe to ignore, and for a misspelled one.
     """
+    if not data.keys() <= declared.keys():
+        check_names(data, declared, *endpoint, within=within)
+    return _without_undeclared(data, declared, endpoint, path, within)
+
+
+def _without_undeclared(
+    data: Mapping[str, Any], declared: Mapping[str, Field], endpoint: Endpoint, path: str, within: str
+) -> tuple[dict[str, Any], tuple[str, ...]]:
     accepted, ignored = dict[str, Any](), list[str]()
     for name, value in data.items():
         field = declared.get(name)
@@ -72,10 +81,12 @@ def _declared_in_items(
     items: list[Any], declared: Mapping[str, Field], endpoint: Endpoint, within: str
 ) -> tuple[list[Any], tuple[str, ...]]:
     """Apply `declared_only` to the items of a batch that have undeclared parameters."""
+    sent = {name: value for item in items if isinstance(item, dict) for name, value in item.items() if value}
+    check_names(sent, declared, *endpoint, within=within)
     accepted, ignored = list[Any](), dict[str, None]()
     for item in items:
         if isinstance(item, dict) and not item.keys() <= declared.keys():
-            item, names = declared_only(item, declared, endpoint, within=within)
+            item, names = _without_undeclared(item, declared, endpoint, "", within)
             ignored |= dict.fromkeys(names)
         accepted.append(item)
     return accepted, tuple(ignored)

@@ -149,6 +149,19 @@ OPENBAO_RESTRICTIONS: Mapping[str, Sequence[Rejected]] = {
 }
 """The parameters that OpenBao 2.6 has in addition to Vault's, and that restrict something."""
 
+SENT_BY_CLIENTS: Mapping[str, Sequence[str]] = {
+    "auth/aws": ("saftey_buffer",),  # hvac
+    "sys": ("enabled",),  # Terraform's attribute for the CORS parameter `enable`
+}
+"""Parameters that resemble real ones, but that a client sends without its user having typed them."""
+
+
+def rejected_names(mount: str, pattern: str) -> tuple[str, ...]:
+    """Return the unimplemented parameters that a path rejects. The arguments are those of `classify`."""
+    entries = (*CLASSIFICATION.get(mount, ()), *OPENBAO_RESTRICTIONS.get(mount, ()))
+    rejected = (entry for entry in entries if isinstance(entry, Rejected))
+    return tuple(name for entry in rejected for name in entry.names.split() if entry.covers(name, pattern))
+
 
 def classify(mount: str, pattern: str, name: str) -> Classification | None:
     """Return the entry for an undeclared parameter, or None if it is neither Vault's nor a restriction of OpenBao's.

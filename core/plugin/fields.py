@@ -255,6 +255,14 @@ class IfEmpty(Enum):
     """It allows or inherits everything, or lifts a requirement, so a blank list is never read as an empty one."""
 
 
+_JSON_LIST = r"""\[\s*["'].*["']\s*,?\s*\]"""
+_LIST_IN_ENTRY = re.compile(rf"\s*{_JSON_LIST}\s*", re.DOTALL)
+_LIST_IN_TEXT = re.compile(
+    rf"""["']?(?:{_JSON_LIST}|\[(?![0-9A-Fa-f]*:[0-9A-Fa-f:.]*:[0-9A-Fa-f.]*\])[^][]*\])["']?""", re.DOTALL
+)
+"""A list in JSON, also after a shell has removed its quotes, as in `[a,b]`. An IPv6 address in brackets is none."""
+_QUOTED_TEXT = re.compile(r"""(["']).*\1""", re.DOTALL)
+
 BLANK = ("",)
 """A blank list that `Texts.keeps_blank` has kept. The handler must grant nothing for it."""
 
@@ -266,9 +274,11 @@ class Texts(Field):
     distinct: remove duplicates. choices: the allowed values, if restricted.
     if_empty: what an empty list means. Every built-in list declares it; None is read like `IfEmpty.NOTHING`.
     keeps_blank: with `IfEmpty.EVERYTHING`, read a blank list as `BLANK` instead of rejecting it.
+    verbatim: an entry may be any text, so brackets and quotes are not taken for a list in another syntax.
     """
 
     default: Any = ()
+    verbatim: bool = False
     if_empty: IfEmpty | None = None
     keeps_blank: bool = False
     count_max: int = 1000
@@ -290,10 +300,33 @@ class Texts(Field):
             raise InvalidArgument(f"{name} has over {self.count_max} strings", field=name)
         if self.check_blank(value, name):
             return BLANK
+        if value and not self.verbatim:
+            self.check_syntax(value, name)
         result = tuple(item for item in (dict.fromkeys(items) if self.distinct else items) if item)
         if self.choices and not set(result) <= set(self.choices):
             raise InvalidArgument(f"{name} may contain only {', '.join(self.choices)}", field=name)
         return result
+
+    def check_syntax(self, value: Any, name: str) -> None:
+        """Raise InvalidArgument for brackets or quotes that would become part of the entries, which then match nothing.
+
+        Such a text is not parsed as JSON, because a policy's parameter constraints would not see its entries.
+        """
+        if isinstance(value, str):
+            text = value.strip()
+            is_wrong = _LIST_IN_TEXT.fullmatch(text) or (
+                self.value_format is Format.NAMES and _QUOTED_TEXT.fullmatch(text)
+            )
+        elif isinstance(value, list | tuple):
+            is_wrong = any(map(_LIST_IN_ENTRY.fullmatch, [entry for entry in value if type(entry) is str]))
+        else:
+            return
+        if is_wrong:
+            raise InvalidArgument(
+                f"{name} is a string with brackets or quotes, which would become part of its entries: write"
+                f' {name}=a,b without them, or send a list in a JSON body, as in {{"{name}": ["a", "b"]}}',
+                field=name,
+            )
 
     def check_blank(self, value: Any, name: str) -> bool:
         """Return whether a value is a blank list that must be kept. Raises InvalidArgument if it is rejected."""
@@ -506,7 +539,7 @@ def nulls_as_empty(
             continue
         elif spec.null_value is not EMPTY or (clears and _restricts_nothing(name, spec)):
             result[name] = _null_value(spec)
-        elif clears and _is_true_by_default(spec):  # either reading may allow more than the client intends
+        elif clears and initial_value(spec) is True:  # either reading may allow more than the client intends
             raise not_null(name)
     return result
 
@@ -519,8 +552,9 @@ def _restricts_nothing(name: str, spec: Field) -> bool:
     return name in _CONTENT or (isinstance(spec, Texts) and spec.if_empty is IfEmpty.NOTHING)
 
 
-def _is_true_by_default(spec: Field) -> bool:
-    return (spec.default if spec.hints is None else spec.hints.initial) is True
+def initial_value(spec: Field) -> Any:
+    """Return the value that a new object gets if a parameter is omitted; None if only the handler knows it."""
+    return spec.default if spec.hints is None else spec.hints.initial
 
 
 def not_null(name: str) -> InvalidArgument:

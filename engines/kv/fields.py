@@ -245,11 +245,13 @@ DETAILED_PAGE: Mapping[str, Field] = {
     "deleted": Boolean("With `details`: if true, list only recoverable deleted secrets; if false, only the others."),
     "prefixes": Texts(
         "With `recursive`: list only the paths that begin with one of these prefixes.",
+        verbatim=True,
         count_max=100,
         if_empty=IfEmpty.EVERYTHING,
     ),
     "names": _ExactNames(
         "With `details`: list only these secrets, in this order and in one page.",
+        verbatim=True,
         count_max=100,
         if_empty=IfEmpty.EVERYTHING,
     ),

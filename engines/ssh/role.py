@@ -23,7 +23,7 @@ USER, HOST = "user", "host"
 ANY = "*"
 _LONE_WILDCARD = "contains * among other entries, where it is not a wildcard: list exact names, or only * to allow all"
 
-_ANY_TEXT = Texts("")
+_ANY_TEXT = Texts("", verbatim=True)
 
 KEY_ID = "vault-{{token_display_name}}-{{public_key_hash}}"
 """Vault's default key id format, so that existing searches of sshd logs keep working."""
@@ -41,6 +41,7 @@ class CommaList(Texts):
     def read(self, value: Any, name: str) -> Any:
         if self.check_blank(value, name):
             return value if isinstance(value, str) else ","
+        self.check_syntax(value, name)
         items = self.items.read(value, name)
         if any("," in item for item in items):
             return items

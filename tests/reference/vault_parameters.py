@@ -12,8 +12,9 @@ Every parameter in the OpenAPI document of Vault 1.21, on a path that Holdfast s
 | rejected | The request fails with status 400, unless the value is empty, false, zero or one of those listed. |
 | ignored | Ignoring it cannot widen access. The response has a warning that names it. |
 
-The restrictions that only OpenBao has are rejected too. Any other parameter is ignored with a warning. The gRPC API,
-and therefore the `holdfast` command, rejects every parameter that is not implemented, unless its value is empty."""
+The restrictions that only OpenBao has are rejected too. So is a
+[misspelled parameter](vault-api.md#misspelled-parameters). Any other parameter is ignored with a warning. The gRPC API
+rejects every parameter that is not implemented, unless its value is empty."""
 
 
 def pages() -> dict[str, str]:

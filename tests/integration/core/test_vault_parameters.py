@@ -7,9 +7,12 @@ from typing import Any
 import pytest
 import requests
 from support.processes.http_node import Node
-from support.vault.openapi import CAPTURE, both_documents
+from support.vault.openapi import CAPTURE, Operation, both_documents
 
+from holdfast.core.mounts.misspelled_parameters import check_names
 from holdfast.core.mounts.vault_parameters import CLASSIFICATION, Harmless, Rejected, classify
+from holdfast.core.plugin import Text
+from holdfast.proto.errors import InvalidArgument
 
 pytestmark = pytest.mark.requires("vault")
 
@@ -40,15 +43,22 @@ def session(node: Node) -> Iterator[requests.Session]:
 
 
 @pytest.fixture(scope="module")
-def undeclared(node: Node) -> list[Undeclared]:
-    """Mount every engine and auth method in both products, and compare their documents."""
+def pairs(node: Node) -> list[tuple[Operation, Operation]]:
+    """Each of Vault's operations, and the one that serves it in Holdfast unless that accepts any parameter."""
     ours, theirs = both_documents(node)
-    found, compared = [], 0
+    found = []
     for operation in theirs:
         candidates = [own for own in ours if own.path[:3] == operation.path[:3] and own.serves(operation)]
         own = min(candidates, key=lambda own: (own.greedy, own.path.count("{")), default=None)
-        if own is None or own.free_form:
-            continue
+        if own is not None and not own.free_form:
+            found.append((operation, own))
+    return found
+
+
+@pytest.fixture(scope="module")
+def undeclared(pairs: list[tuple[Operation, Operation]]) -> list[Undeclared]:
+    found, compared = [], 0
+    for operation, own in pairs:
         compared += len(operation.parameters)
         verb = "list" if own.lists_only else own.verb
         found += [
@@ -65,6 +75,22 @@ def test_every_parameter_is_classified(undeclared: list[Undeclared]) -> None:
         f"{item.name} at {item.path}" for item in undeclared if classify(item.mount, item.pattern, item.name) is None
     ]
     assert not missing, "declare these parameters, or add them to core/mounts/vault_parameters.py"
+
+
+def test_nothing_that_vault_accepts_is_taken_for_a_misspelling(pairs: list[tuple[Operation, Operation]]) -> None:
+    """Vault accepts a path's captures, and the parameters of all its methods, in each request to that path."""
+    accepted: dict[str, set[str]] = {}
+    for operation, _ in pairs:
+        captures = (capture.strip("{}") for capture in CAPTURE.findall(operation.path))
+        accepted.setdefault(operation.path, {"list", "help"}).update(operation.parameters, captures)
+    rejected = []
+    for operation, own in pairs:
+        declared = dict.fromkeys(own.parameters, Text("A parameter."))
+        try:
+            check_names(dict.fromkeys(accepted[operation.path], "value"), declared, *own.endpoint)
+        except InvalidArgument as error:
+            rejected.append(f"{operation.verb} {operation.path}: {error.message}")
+    assert not rejected, "classify these parameters in core/mounts/vault_parameters.py"
 
 
 def test_no_entry_is_stale(undeclared: list[Undeclared]) -> None:
