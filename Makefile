@@ -35,7 +35,7 @@ DESCRIBED := \#\#
 ##@ Everyday
 
 run: $(VENV)/.run ## start a demo cluster on loopback (NODES=5 for five nodes) and run it until Ctrl-C
-	@$(BIN)/python -m holdfast.client.demo --strict-requests --nodes $(NODES)
+	@$(BIN)/python -m holdfast.client.demo --nodes $(NODES)
 
 dev: $(VENV)/.dev ## install the development tools
 

@@ -44,15 +44,14 @@ DRAWS = 4
     show_default=True,
     help="Directory of the cluster's files.",
 )
-@click.option("--strict-requests", is_flag=True, help="Turn on strict_requests, unless the cluster exists.")
-def main(nodes: int, directory: Path, **settings: bool) -> None:
+def main(nodes: int, directory: Path) -> None:
     """Start a demo cluster on loopback and show its state until Ctrl-C.
 
     Example: python -m holdfast.client.demo --nodes 5
     """
     signal.signal(signal.SIGTERM, _interrupt)
     try:
-        with _cluster(directory, nodes, **settings) as cluster:
+        with _cluster(directory, nodes) as cluster:
             demo = Demo(cluster)
             with contextlib.suppress(KeyboardInterrupt):
                 demo.bring_up()
@@ -68,7 +67,7 @@ def main(nodes: int, directory: Path, **settings: bool) -> None:
 
 
 @contextlib.contextmanager
-def _cluster(directory: Path, nodes: int, **settings: bool) -> Iterator[LocalCluster]:
+def _cluster(directory: Path, nodes: int) -> Iterator[LocalCluster]:
     if LocalCluster.exists(directory):
         cluster = LocalCluster.open(directory)
         if port := next(filter(None, (node.taken_port() for node in cluster.nodes)), None):
@@ -83,20 +82,14 @@ def _cluster(directory: Path, nodes: int, **settings: bool) -> Iterator[LocalClu
             yield cluster
         return
     print(f"creating a demonstration cluster of {nodes} nodes in {directory}/ (certificates, configurations)")
-    with new_cluster(directory, nodes, _ports(nodes), **settings) as cluster:
+    with new_cluster(directory, nodes, _ports(nodes)) as cluster:
         yield cluster
 
 
-def new_cluster(directory: Path, nodes: int, ports: Sequence[int], **settings: bool) -> LocalCluster:
-    """Create and start a cluster, retrying with other ports if another program takes one first.
-
-    settings: which settings of node.yaml to turn on.
-    """
-    lines = "".join(f"{name}: true\n" for name, is_on in settings.items() if is_on)
+def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalCluster:
+    """Create and start a cluster, retrying with other ports if another program takes one first."""
     for draw in range(DRAWS):
         cluster = LocalCluster.create(directory, nodes, ports=ports if draw == 0 else ())
-        for node in cluster.nodes:
-            node.config_file.write_text(node.config_file.read_text() + lines)
         cluster.start()
         try:
             cluster.wait_listening(STARTUP_S, metrics=True)

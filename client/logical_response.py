@@ -12,7 +12,6 @@ class LogicalResponse:
     auth: an issued or renewed token.
     lease_id: the lease, which expires after `lease_duration_s` seconds unless renewed; empty if there is none.
     wrap_info: the wrapping token, if the response is wrapped.
-    doubt: a warning if the request has a spelling that an empty variable also produces; otherwise empty.
     """
 
     data: dict[str, Any] | None = field(repr=False)
@@ -23,4 +22,3 @@ class LogicalResponse:
     lease_duration_s: int = 0
     renewable: bool = False
     wrap_info: dict[str, Any] | None = field(default=None, repr=False)
-    doubt: str = field(default="", repr=False, compare=False)

@@ -83,7 +83,6 @@ class ServiceStatus:
     vault_mode: bool
     differing_settings: tuple[str, ...] = ()
     """Each cluster setting that differs from this node's, with the member."""
-    strict_requests: bool = False
 
 
 @dataclass(frozen=True)

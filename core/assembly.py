@@ -54,7 +54,6 @@ from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.recovery.restore.engine import RepairEngine
 from holdfast.core.recovery.restore.passwords import RunSubrequest
 from holdfast.core.removal.engine import RemovalEngine
-from holdfast.core.strict_requests.engine import strict_requests_mount
 from holdfast.core.sys.diagnostics import CheckMembers, Diagnostics
 from holdfast.core.sys.introspection import Introspection
 from holdfast.core.sys.system import system_mounts
@@ -169,7 +168,6 @@ def build_router(
             *RemovalEngine(engines, plugins.methods, search, guards.other_clusters).mounts(),
             *validation_mounts(policies),
             vault_mode_mount(analysis),
-            strict_requests_mount(),
             *quota_mounts(guards.lease_quotas),
             *wrapping_mounts(),
             events_mount(),

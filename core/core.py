@@ -9,7 +9,6 @@ This module does not depend on any particular engine, protocol or storage backen
 import contextlib
 import dataclasses
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from functools import partial
 from typing import Any
 
 import msgspec
@@ -64,8 +63,6 @@ from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
 from holdfast.core.reads.watch_authorization import RequestCheck, WatchAuthorizer
 from holdfast.core.request import Request, Response
 from holdfast.core.scheduling.worker_pool import WORKER_NICE, WorkerPool
-from holdfast.core.strict_requests.check import DoubtReporter
-from holdfast.core.strict_requests.spellings import may_be_doubtful
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.watch.subject import Access
@@ -139,8 +136,6 @@ class Core:
         self._cache_check = CacheCheck(self._intake, self._admission, self.inspector, read_check)
         self.probe = Probe(self._intake, self._admission)
         self.scheduled_requests = ScheduledRequests(self._intake, self._admission)
-        doubt_counts = self._measurements.doubtful_requests
-        self._doubts = DoubtReporter(self._router, self.transaction, doubt_counts)
         self._slots = RequestSlots(self.inspector, settings.limits)
         guards.limits.add(self._slots.share)
 
@@ -258,18 +253,11 @@ class Core:
         effect, unless the error is OutcomeUnknown. In that case it may have taken effect or may still do so, and a
         retry with the same request id is applied at most once.
         """
-        if may_be_doubtful(request) and not request.forwarded_by:
-            return self._serve_doubtful(request, CallKind.CLIENT)
         return self._serve(request, CallKind.CLIENT, self.check_serving)
 
     def handle_for_worker(self, request: Request) -> Coroutine[Any, Any, Response]:
         """Serve, like `handle`, a request that a worker process has counted against the rate limits and handed over."""
-        if may_be_doubtful(request):
-            return self._serve_doubtful(request, CallKind.HANDED_OVER)
         return self._serve(request, CallKind.HANDED_OVER, self.check_serving)
-
-    def _serve_doubtful(self, request: Request, kind: CallKind) -> Coroutine[Any, Any, Response]:
-        return self._doubts.serve(request, partial(self._serve, kind=kind, check_serving=self.check_serving))
 
     def handle_declared(self, request: Request) -> Coroutine[Any, Any, Response]:
         """Serve, like `handle`, a request of self-initialization, during which clients are rejected."""

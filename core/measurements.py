@@ -1,7 +1,7 @@
 """What the request path of one process counts and times. Recording must be cheap; `server/telemetry/` exports it."""
 
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from math import floor, log2
 
 from holdfast.core.request import Response
@@ -52,8 +52,6 @@ class Measurements:
         self.audit_request_failures = 0
         self.audit_response_failures = 0
         self.cache = CacheCounts()
-        self.doubtful_requests = Counter[str]()
-        """The requests that succeeded with a doubtful spelling, by spelling."""
 
     def request_done(self, path: str, response: Response | None, seconds: float) -> None:
         """Record a request, whatever its outcome. response: None if it failed."""

@@ -120,9 +120,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     plugin_headers: tuple[tuple[str, str], ...] = ()
     """The HTTP headers that some mount passes through to its binary plugin, with lower-case names."""
     has_final_slash: bool = False
-    """The client wrote the path of this write with a final slash (`strict_requests/spellings.py`)."""
-    has_empty_filter: bool = False
-    """The gateway filters this list, and the client wrote an empty value in a filter."""
+    """The client wrote the path of this write with a final slash (`pipeline/final_slash.py`)."""
 
     @property
     def is_retry(self) -> bool:
@@ -340,9 +338,6 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     """The HTTP headers of a binary plugin's response, unless it is raw."""
     for_plugin: bool = False
     """The mount's binary plugin has yet to run the request (`pipeline/binary_requests.py`)."""
-    doubt: str = ""
-    """A warning about the request's spelling. Unlike `warnings`, it is not part of the body, and never leaves the node
-    other than to the client."""
 
     def __repr__(self) -> str:
         return f"<Response data={'none' if self.data is None else 'hidden'} warnings={len(self.warnings)}>"

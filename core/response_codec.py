@@ -31,7 +31,6 @@ class _EncodedResponse(Redacted, frozen=True, kw_only=True, forbid_unknown_field
     refusal: str = ""
     granted: bytes = b""
     headers: tuple[tuple[str, str], ...] = ()
-    doubt: str = ""
 
 
 _COPIED_FIELDS = {*_EncodedResponse.__struct_fields__} - {"format", "data", "auth", "wrap_info", "raw", "raw_headers"}

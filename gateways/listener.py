@@ -34,17 +34,16 @@ FLUSH_S = 0.5
 
 
 _VAULT_MODE_HEADER = b"x-holdfast-vault-mode"
-_STRICT_REQUESTS_HEADER = b"x-holdfast-strict-requests"
 
 
-def _asks_for(header: bytes, scope: Scope) -> bool:
-    """Return whether a request asks `sys/health` for a setting, which needs no token."""
-    return scope["path"] == "/v1/sys/health" and (header, b"?") in scope["headers"]
+def _asks_for_vault_mode(scope: Scope) -> bool:
+    """Return whether a request asks `sys/health` for the mode, which needs no token."""
+    return scope["path"] == "/v1/sys/health" and (_VAULT_MODE_HEADER, b"?") in scope["headers"]
 
 
-async def _announce(header: bytes, send: Send, event: Event) -> None:
+async def _announce_vault_mode(send: Send, event: Event) -> None:
     if event["type"] == "http.response.start":
-        event = {**event, "headers": [*event["headers"], (header, b"true")]}
+        event = {**event, "headers": [*event["headers"], (_VAULT_MODE_HEADER, b"true")]}
     await send(event)
 
 
@@ -55,7 +54,6 @@ class Gateways:
         requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, and the OIDC provider's login.
     get_settings: returns the cluster's settings for CORS and audited headers.
     is_vault_mode: returns whether the cluster is in Vault mode.
-    is_strict: returns whether `strict_requests` is on.
     public_metrics: for `sys/metrics` on a listener that serves it without a token.
     """
 
@@ -69,12 +67,10 @@ class Gateways:
         ui: UiGateway | None = None,
         get_settings: Callable[[], Awaitable[HttpSettings]] | None = None,
         is_vault_mode: Callable[[], Awaitable[bool]] | None = None,
-        is_strict: Callable[[], Awaitable[bool]] | None = None,
         public_metrics: App | None = None,
     ) -> None:
         self._public_metrics = public_metrics
         self._is_vault_mode = is_vault_mode
-        self._is_strict = is_strict
         self._get_settings = get_settings
         self._grpc = grpc
         self._vault = vault
@@ -101,10 +97,8 @@ class Gateways:
             if PUBLIC_METRICS_KEY in scope and self._public_metrics is not None:
                 await self._public_metrics(scope, receive, send)
                 return
-            if _asks_for(_VAULT_MODE_HEADER, scope) and self._is_vault_mode is not None and await self._is_vault_mode():
-                send = partial(_announce, _VAULT_MODE_HEADER, send)
-            if _asks_for(_STRICT_REQUESTS_HEADER, scope) and self._is_strict is not None and await self._is_strict():
-                send = partial(_announce, _STRICT_REQUESTS_HEADER, send)
+            if _asks_for_vault_mode(scope) and self._is_vault_mode is not None and await self._is_vault_mode():
+                send = partial(_announce_vault_mode, send)
             if settings.allowed_origins:
                 await serve_with_cors(self._vault, settings, scope, receive, send)
             else:

@@ -349,7 +349,6 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     insecure_settings: Literal["warn", "forbid"] = "warn"  # see common/insecure.py
     vault_mode: bool | None = None  # this and the next: for a new cluster; see `initial_mode` and `outbound_proxy`
     strict_rules: bool | None = None
-    strict_requests: bool = False  # for a new cluster; see core/strict_requests/
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
     plugin_directory: str = ""  # this and the next six: see server/configuration/binary_plugins.py

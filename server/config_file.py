@@ -213,6 +213,7 @@ def _parse_yaml(text: str, path: Path) -> dict[str, Any]:
         raise ConfigError(f"{path}: not valid YAML: {_yaml_problem(error)}") from error
     if not isinstance(document, dict):
         raise ConfigError(f"{path}: must be a mapping with node_id, data_dir, api and cluster")
+    document.pop("strict_requests", None)  # 0.9.0 wrote it into new files
     _fill_from_environment(document)
     if isinstance(lock := document.get("memory_lock"), bool):  # YAML reads on and off as booleans
         document["memory_lock"] = "on" if lock else "off"

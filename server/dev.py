@@ -98,7 +98,6 @@ class DevOptions:
     kv_v1: bool = False
     vault_mode: bool | None = None
     strict_rules: bool | None = None
-    strict_requests: bool = False
     for_import: bool = False
     tls_only: bool = False
     cert_dir: Path | None = None
@@ -168,7 +167,6 @@ def node_config(folder: Path, options: DevOptions) -> NodeConfig:
         cluster_name="dev",
         vault_mode=options.vault_mode,
         strict_rules=options.strict_rules,
-        strict_requests=options.strict_requests,
         data_dir=str(folder / "data"),
         api=ApiConfig(
             bind=format_address(Address(bind.host, port)), advertise=api, tls=tls, tls_optional=not options.tls_only

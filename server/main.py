@@ -215,7 +215,6 @@ def _variables(name: str) -> list[str]:
 @_vault_option(
     "dev-strict-rules", **_ON_BY_DEFAULT, help="With -dev: =false selects Vault's rules for lists and templates."
 )
-@_vault_option("dev-strict-requests", is_flag=True, help="With -dev: reject what an empty variable may have widened.")
 @_vault_option("dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @_vault_option(
     "dev-tls-cert-dir",
@@ -251,7 +250,6 @@ def server(context: click.Context, /, config: tuple[Path, ...], **flags: Any) ->
         kv_v1=flags["dev_kv_v1"],
         vault_mode=flags["dev_vault_mode"],
         strict_rules=flags["dev_strict_rules"],
-        strict_requests=flags["dev_strict_requests"],
         tls_only=flags["dev_tls"],
         cert_dir=flags["dev_tls_cert_dir"],
         extra_hosts=flags["dev_tls_san"],

@@ -21,13 +21,17 @@ _SERVICE = "/holdfast.v1.KvService/"
 
 def put(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
     """Build the call that writes a new version."""
-    request = pb.PutRequest(**_location(mount, path), data=encode_object(data), cas=check_unsigned(cas, name="cas"))
+    request = pb.PutRequest(
+        **_changed_location(mount, path), data=encode_object(data), cas=check_unsigned(cas, name="cas")
+    )
     return Call(_SERVICE + "Put", request, pb.PutResponse, _written, Effect.WRITE)
 
 
 def patch(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
     """Build the call that applies a JSON merge patch to the current version."""
-    request = pb.PatchRequest(**_location(mount, path), data=encode_object(data), cas=check_unsigned(cas, name="cas"))
+    request = pb.PatchRequest(
+        **_changed_location(mount, path), data=encode_object(data), cas=check_unsigned(cas, name="cas")
+    )
     return Call(_SERVICE + "Patch", request, pb.PatchResponse, _written, Effect.WRITE)
 
 
@@ -94,19 +98,19 @@ def list_page(
 
 def delete(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
     """Build the call that soft-deletes versions, by default the current one."""
-    request = pb.DeleteRequest(**_location(mount, path), versions=_versions(versions))
+    request = pb.DeleteRequest(**_changed_location(mount, path), versions=_versions(versions))
     return Call(_SERVICE + "Delete", request, pb.DeleteResponse, _nothing, Effect.WRITE)
 
 
 def undelete(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
     """Build the call that restores soft-deleted versions."""
-    request = pb.UndeleteRequest(**_location(mount, path), versions=_required_versions(versions))
+    request = pb.UndeleteRequest(**_changed_location(mount, path), versions=_required_versions(versions))
     return Call(_SERVICE + "Undelete", request, pb.UndeleteResponse, _nothing, Effect.WRITE)
 
 
 def destroy(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
     """Build the call that permanently destroys versions."""
-    request = pb.DestroyRequest(**_location(mount, path), versions=_required_versions(versions))
+    request = pb.DestroyRequest(**_changed_location(mount, path), versions=_required_versions(versions))
     return Call(_SERVICE + "Destroy", request, pb.DestroyResponse, _nothing, Effect.WRITE)
 
 
@@ -133,7 +137,7 @@ def write_metadata(
         after = Duration()
         after.FromTimedelta(delete_version_after)
     request = pb.WriteMetadataRequest(
-        **_location(mount, path),
+        **_changed_location(mount, path),
         max_versions=check_unsigned(max_versions, name="max_versions", bits=32),
         cas_required=cas_required,
         delete_version_after=after,
@@ -148,7 +152,7 @@ def write_metadata(
 
 def delete_metadata(mount: str, path: str) -> Call[None]:
     """Build the call that deletes a secret with all its versions."""
-    request = pb.DeleteMetadataRequest(**_location(mount, path))
+    request = pb.DeleteMetadataRequest(**_changed_location(mount, path))
     return Call(_SERVICE + "DeleteMetadata", request, pb.DeleteMetadataResponse, _nothing, Effect.WRITE)
 
 
@@ -189,6 +193,13 @@ _CHANGES = {
 
 def _location(mount: str, path: str) -> dict[str, str]:
     return {"mount": text(mount, name="mount").strip("/"), "path": text(path, name="path").strip("/")}
+
+
+def _changed_location(mount: str, path: str) -> dict[str, str]:
+    """Like `_location`, but `f"app/{name}"` with an empty name does not select the secret `app`."""
+    if text(path, name="path").endswith("/"):
+        raise LocalError("the path ends in a slash. Add the secret's name, or remove the slash.", field="path")
+    return _location(mount, path)
 
 
 def _versions(versions: Sequence[int]) -> list[int]:

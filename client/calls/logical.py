@@ -81,5 +81,4 @@ def _to_response(response: pb.ExecuteResponse) -> LogicalResponse:
         response.lease_duration_s,
         response.renewable,
         decode_object(response.wrap_info),
-        response.doubt,
     )

@@ -3,7 +3,6 @@
 Commands reach the outside world only through an `App`, so that tests can substitute their own.
 """
 
-import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -209,20 +208,14 @@ class App(Target):
     def _print_warning(self, warning: str) -> None:
         """Print a warning from the cluster. In JSON and YAML it is part of the response instead."""
         if self.format is Format.TABLE:
-            self.caution(self.redact(warning))
+            self.caution(warning)
         else:
-            self.cluster_warnings.append(self.redact(warning))
+            self.cluster_warnings.append(warning)
 
     def print_cluster_warnings(self) -> None:
         """Print to standard error the warnings that `show_data` would otherwise include."""
         while self.cluster_warnings:
             self.caution(self.cluster_warnings.pop(0))
-
-    def redact(self, warning: str) -> str:
-        """Return a cluster's warning without the `secret_keys`, which it may list as unknown parameters."""
-        for key in self.secret_keys:
-            warning = re.sub(rf"(?<![^\s\[]){re.escape(key)}(?![^\s\]])", "(redacted)", warning)
-        return warning
 
     @property
     def interactive(self) -> bool:
@@ -233,13 +226,6 @@ class App(Target):
         """Parse data arguments, and warn about secrets that are visible on the command line."""
         overrides = self.follows(Difference.REPEATED_KEYS)
         parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format, files_override=overrides)
-        if parsed.secret_keys:
-            from holdfast.client.cli.doubtful import report_doubtful
-            from holdfast.client.cli.input import split_base64
-
-            self.secret_keys.extend(parsed.secret_keys)
-            problem = "the shell seems to have split a base64 value at a line break, so only its first line is used"
-            report_doubtful(self, problem, split_base64.ADVICE)
         for note in parsed.notes:
             self.caution(note)
         if parsed.marked:

@@ -86,8 +86,8 @@ class Difference(enum.Enum):
     PROMPTS = Behaviors("destructive commands", "never asks for confirmation", "asks on a terminal")
     PATHS = Behaviors(
         "empty segments of a path",
-        "ignores `//`, and a slash at either end",
-        "warns of [doubtful spellings](strict-requests.md#paths-of-the-command), and rejects `//` in a change",
+        "ignores `//`, and a slash at either end, except where a change would select another secret, policy or route",
+        "also rejects [other stray slashes](empty-variables.md#paths-of-the-command)",
     )
     NOTHING_TO_DO = Behaviors(
         "nothing to do",
@@ -111,8 +111,8 @@ class Difference(enum.Enum):
     )
     EMPTY_VALUES = Behaviors(
         "empty values",
-        "takes most as not given, without a warning. `token lookup` and `token renew` then use the caller's token",
-        "warns if the command changes something, and fails under [`strict_requests`](strict-requests.md)",
+        "takes most as not given, except `token create -role`. `token lookup` and `token renew` use the caller's token",
+        "[fails](empty-variables.md) if the command changes something",
     )
     REPEATED_KEYS = Behaviors(
         "a key in several data arguments",

@@ -33,8 +33,6 @@ class Invocation:
     """The wrapping TTL of a login's response, which is otherwise never wrapped."""
     empty_parameters: list[str] = field(default_factory=list)
     """The flags that got an empty or blank value, such as "-ttl", and "an argument" for such an argument."""
-    secret_keys: list[str] = field(default_factory=list, repr=False)
-    """The keys of data arguments that seem to be part of a secret."""
     cluster_warnings: list[str] = field(default_factory=list, repr=False)
     """The cluster's warnings that were not printed, because they belong in the JSON or YAML output."""
 

@@ -11,7 +11,6 @@ from holdfast.common.http import Connection, HttpError, Limits, Response, TimedO
 from holdfast.common.network.connect import verifies_name
 
 VAULT_MODE_HEADER = "X-Holdfast-Vault-Mode"
-STRICT_REQUESTS_HEADER = "X-Holdfast-Strict-Requests"
 
 FIRST_PORT_S = 2.0
 """How long port 8200 may be silent before port 443 is probed."""
@@ -38,7 +37,7 @@ class Dialer:
         with self._connection(self._config.locate(target)) as connection:
             connection.connect(connect_s)
             limits = Limits(total_s=total_s, bytes_max=4096, truncate=True)
-            headers = {VAULT_MODE_HEADER: "?", STRICT_REQUESTS_HEADER: "?"}
+            headers = {VAULT_MODE_HEADER: "?"}
             return connection.request("GET", "/v1/sys/health?standbyok=true", limits=limits, headers=headers)
 
     def select_port(self, target: str, timeout_s: float) -> str:

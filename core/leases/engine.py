@@ -287,6 +287,8 @@ class LeasesEngine:
         )
 
     async def _revoke_force(self, ctx: HandlerContext, tree: StorageView) -> Response:
+        if ctx.has_final_slash:  # an empty variable may have widened the prefix, so the leases that fail are kept
+            return await self._revoke_under_prefix(msgspec.structs.replace(ctx, data={"sync": None}), tree)
         txn, _ = _txn_and_view(tree)
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
             return await revoke_tokens(ctx, txn, relative)

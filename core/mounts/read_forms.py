@@ -20,12 +20,9 @@ TRAILING_SLASH = "http-trailing-slash"
 FOLDER_WRITE = "http-write-with-trailing-slash"
 FORMS = (HEAD, TRAILING_SLASH, FOLDER_WRITE)
 
-DELETES_FOLDER = {"kind": "folder"}
-"""The details of the NotFound for a DELETE of a folder of unversioned secrets, to which Vault responds with 204."""
-
-_UNVERSIONED = frozenset({("kv", "{path...}"), ("cubbyhole", "{path...}")})
-_SECRETS = _UNVERSIONED | {("kv", "data/{path...}")}
-"""The routes at which a trailing slash names a folder for a read or a DELETE. All others ignore it."""
+_SECRETS = frozenset({("kv", "{path...}"), ("kv", "data/{path...}"), ("cubbyhole", "{path...}")})
+"""The routes at which a trailing slash names a folder for a read or a DELETE. For other changes, see
+`pipeline/final_slash.py`."""
 
 
 def form_of(operation: Operation, route: ResolvedRoute, *, has_slash: bool, is_head: bool) -> str:
@@ -62,7 +59,10 @@ def check(form: str, operation: Operation, found: MatchedPath) -> None:
     if form == FOLDER_WRITE:
         check_folder_write(found.endpoint.mount, found.mount)
     if names_folder(form, found):
-        details = DELETES_FOLDER if operation is Operation.DELETE and found.endpoint in _UNVERSIONED else None
-        raise NotFound("a path that ends in a slash names a folder: list it, or remove the slash", details=details)
+        if operation is Operation.DELETE:
+            raise InvalidArgument(
+                "a path that ends in a slash names a folder: add the secret's name, or remove the slash", field="path"
+            )
+        raise NotFound("a path that ends in a slash names a folder: list it, or remove the slash")
     if form == HEAD and not found.spec.unauthenticated:
         raise Unimplemented("this path does not support HEAD: use GET")

@@ -15,6 +15,7 @@ from holdfast.core.mounts.misspelled_parameters import check_names
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.read_only_routes import ReadOnlyRoutes
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.split_values import check_not_split
 from holdfast.core.mounts.table import AUTH_PREFIX, NOT_IN_MOUNT, Kind, Mount, MountTable
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
@@ -330,6 +331,8 @@ def parse_parameters(
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return a request's parsed parameters and the names of the ignored ones. Raises InvalidArgument."""
     data, ignored = request.data, tuple[str, ...]()
+    if not (free_form or data.keys() <= declared.keys()):
+        check_not_split(data, declared)
     if (request.vault_api or request.ignore_unknown) and not free_form:
         data, ignored = declared_only(data, declared, endpoint, path=request.path)
     elif not (free_form or data.keys() <= declared.keys()):

@@ -33,19 +33,20 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
     StorageView,
     Text,
+    Texts,
     records,
 )
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.requester import requester_of
-from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.core.watch.events import matches_type
 from holdfast.proto.errors import (
     Conflict,
@@ -78,12 +79,18 @@ _CAPTURES = {"name": "Name of the subscription."}
 _SUBSCRIPTION: Mapping[str, Field] = {
     **receivers.RECEIVER_FIELDS,
     "format": Text("The form of the messages.", choices=tuple(one.value for one in Format)),
-    "types": FilterTexts(
+    "types": Texts(
         "Patterns of the types to send. * selects those of KV and attention; name the others, as in database/*.",
         default=None,
         count_max=_GLOBS_MAX,
+        if_empty=IfEmpty.EVERYTHING,
     ),
-    "paths": FilterTexts("Patterns of the paths to report on, or * for all.", default=None, count_max=_GLOBS_MAX),
+    "paths": Texts(
+        "Patterns of the paths to report on, or * for all.",
+        default=None,
+        count_max=_GLOBS_MAX,
+        if_empty=IfEmpty.EVERYTHING,
+    ),
     "paused": Boolean("Whether messages wait instead of being sent."),
 }
 
@@ -205,9 +212,13 @@ class NotificationsEngine:
     def _apply_settings(self, ctx: HandlerContext, subscription: Subscription) -> Subscription:
         for field in ("types", "paths"):
             if (globs := ctx.data[field]) is not None:
+                if not globs:
+                    raise InvalidArgument(
+                        f"an empty filter would select all {field}: name them, or write * for all", field=field
+                    )
                 if any(len(glob) > _GLOB_CHARS_MAX for glob in globs):
                     raise InvalidArgument(f"each of {field} may have {_GLOB_CHARS_MAX} characters", field=field)
-                subscription = replace(subscription, **{field: without_blank(globs)})
+                subscription = replace(subscription, **{field: globs})
         known = (*self._event_types, *ITEM_TYPES)
         if not all(any(matches_type(one, glob) for one in known) for glob in subscription.types):
             raise InvalidArgument(

@@ -38,6 +38,7 @@ from holdfast.core.pipeline.delegation import CallerDelegate, count_step
 from holdfast.core.pipeline.effect_guard import RoutedRequest, access_request
 from holdfast.core.pipeline.failures import attribute_to_route
 from holdfast.core.pipeline.filtered_lists import with_filter
+from holdfast.core.pipeline.final_slash import check_final_slash
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.internal.batch_reads import BatchHandler
 from holdfast.core.policy import Policy
@@ -49,8 +50,6 @@ from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import BatchRoute, DecisionCache, Session, find_decision
 from holdfast.core.request import Operation, Request, Response
-from holdfast.core.strict_requests.check import reject_doubtful
-from holdfast.core.strict_requests.spellings import may_be_doubtful
 from holdfast.core.tokens import AuthenticatedToken, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
@@ -119,7 +118,7 @@ class Admission:
         must be checked.
         """
         request = call.request
-        if may_be_doubtful(request):
+        if request.has_final_slash:
             return None
         if (session := self.decision_cache.find_session(request, txn.cache_get, now)) is None:
             return None
@@ -382,8 +381,8 @@ class Admission:
         if route.mount is not None and not route.spec.imports:
             config = route.mount.config
             call.trail.clear_keys = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
-        if call.kind is not CallKind.DELEGATED:  # a dry run may omit parameters
-            await reject_doubtful(self.router, txn, call.request)
+        if call.request.has_final_slash:
+            await check_final_slash(self.router, txn, call.request)
         if route.path_spec.own:
             if not token.hash:
                 raise FailedPrecondition("batch tokens have no cubbyhole: use a service token")

@@ -79,6 +79,7 @@ class Contexts:
             as_stored=request.as_stored,
             sorted_lists=request.vault_api,
             vault_api=request.vault_api,
+            has_final_slash=request.has_final_slash,
             vault_mode=target.vault_mode,
             certificates=() if mount and mount.kind is Kind.SECRET else request.certificates,  # for auth methods
             compute=partial(memo.compute, request.path),

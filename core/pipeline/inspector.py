@@ -16,7 +16,6 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import tenant_of
 from holdfast.core.request import PATH_BYTES_MAX, Consistency, Operation, Request
-from holdfast.core.strict_requests.state import STRICT_REQUESTS_PATH, decode_strict_requests
 from holdfast.core.vault_mode_setting import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
 
@@ -101,13 +100,6 @@ class Inspector:
         """Return whether the cluster is in Vault mode; False while the node is sealed."""
         try:
             return await self.committer.read_parsed(SETTING_PATH, decode_vault_mode)
-        except HoldfastError:
-            return False
-
-    async def is_strict(self) -> bool:
-        """Return whether `strict_requests` is on; False while the node is sealed."""
-        try:
-            return await self.committer.read_parsed(STRICT_REQUESTS_PATH, decode_strict_requests)
         except HoldfastError:
             return False
 

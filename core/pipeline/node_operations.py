@@ -33,6 +33,7 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
 from holdfast.core.pipeline.caller_reads import CallerReads
 from holdfast.core.pipeline.committer import Step
+from holdfast.core.pipeline.final_slash import check_final_slash
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.intake import Intake, audit_error
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
@@ -43,7 +44,6 @@ from holdfast.core.plugin.internal.node_actions import OutageAccess
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
-from holdfast.core.strict_requests.check import reject_doubtful
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
@@ -384,7 +384,8 @@ class ActionRunner:
             decisions = (await admission.authorize(target, token, operation, sudo=sudo)).decisions
             if not target.namespace_path.scope.is_root or target.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
-            await reject_doubtful(admission.router, txn, request)
+            if request.has_final_slash:
+                await check_final_slash(admission.router, txn, request)
             if asks:
                 check_authorization(call.approval, decisions, operation.value)
             await call.trail.decision()

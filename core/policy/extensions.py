@@ -119,7 +119,6 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("azure-vault", unmatched=_NEW_FEATURE),
         Extension("cluster-ca", _MEMBERSHIP),
         Extension("capacity", {"read": ["read /sys/in-flight-req", "list /auth/token/accessors"]}),
-        Extension("config/strict-requests", unmatched="a change needs a root token; a read only returns the setting"),
         Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),
         Extension("control-group/pending", unmatched="it lists only the caller's own requests and approvals"),
         Extension("destinations", {"read": ["read /sys/mounts", "read /sys/auth"]}),

@@ -67,19 +67,13 @@ class Account:
         except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise aws_error("SerializationException", "the request must be a JSON object in UTF-8") from None
 
-    async def send(
-        self, operation: Operation, path: str, data: dict[str, Any] | None = None, *, has_empty_filter: bool = False
-    ) -> dict[str, Any]:
+    async def send(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request for a path in the mount, omitting parameters that are None. Raises as `Core.handle`."""
         parameters = {name: value for name, value in (data or {}).items() if value is not None}
         request = request_of(
             self._call, operation, f"{self.places.secrets}/{path}", parameters, needs=VERSIONED_SECRETS
         )
-        if has_empty_filter:
-            request = msgspec.structs.replace(request, has_empty_filter=True)
         response = await self._handle(request)
-        if response.doubt and response.doubt not in self.warnings:  # core has logged it
-            self.warnings.append(response.doubt)
         if operation.writes:
             for warning in response.warnings:
                 self.warn(warning)

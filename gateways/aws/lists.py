@@ -15,7 +15,7 @@ from holdfast.gateways.aws.replication import primary_region
 from holdfast.gateways.aws.responses import without_none
 from holdfast.gateways.aws.secrets import entry, page_after, stages_by_version, value_of
 from holdfast.gateways.common.validation import encode_page_token
-from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Unavailable
+from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
 
 SORTED_MAX = 1000
 """The maximum number of secrets that are sorted. Longer lists are in storage order."""
@@ -178,8 +178,12 @@ def _has_empty_value(filter_: Filter) -> bool:
 async def _send_list(account: Account, filters: Filters, **parameters: Any) -> dict[str, Any]:
     """List secrets. The engine skips those that a name filter excludes, without reading their records."""
     options = {"details": True, "recursive": True, "filtered": True, "prefixes": _path_prefixes(filters)}
-    has_empty_filter = any(map(_has_empty_value, filters))
-    return await account.send(Operation.LIST, "metadata", options | parameters, has_empty_filter=has_empty_filter)
+    if any(map(_has_empty_value, filters)):
+        raise InvalidArgument(
+            "a filter has an empty value, which can select every secret: remove the value, or omit the filter",
+            field="Filters",
+        )
+    return await account.send(Operation.LIST, "metadata", options | parameters)
 
 
 def _path_prefixes(filters: Filters) -> list[str] | None:

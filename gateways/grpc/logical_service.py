@@ -60,7 +60,6 @@ class LogicalService:
             lease_duration_s=response.lease_duration_s,
             renewable=response.renewable,
             wrap_info=b"" if response.wrap_info is None else dumps(response.wrap_info).encode(),
-            doubt=response.doubt,
         )
 
 

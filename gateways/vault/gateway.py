@@ -61,8 +61,6 @@ from holdfast.proto.errors import (
 
 NO_STORE = (b"cache-control", b"no-store")
 
-_DOUBT_HEADER = b"x-holdfast-doubtful-request"
-
 HEALTH_PATH = "sys/health"
 UNSEAL_PATH, SEAL_STATUS_PATH = "sys/unseal", "sys/seal-status"
 HELP_PATH = "sys/internal/help/"
@@ -73,15 +71,16 @@ _REDIRECTED_WRITES = Routes(
     "sys: seal leases/revoke leases/revoke/{id...} revoke revoke/{id...}",
     "sys: leases/revoke-prefix/{prefix...} leases/revoke-force/{prefix...}",
     "sys: revoke-prefix/{prefix...} revoke-force/{prefix...}",
-    "auth/token: revoke revoke-self revoke-accessor revoke-orphan",
+    "sys: leases/renew leases/renew/{id...} renew renew/{id...} mfa/validate",
+    "auth/token: revoke revoke-self revoke-accessor revoke-orphan renew renew-self renew-accessor",
     "auth/approle: login role/{name}/secret-id/destroy role/{name}/secret-id-accessor/destroy",
-    "auth/*: login",
+    "auth/*: login login/{name}",
     "auth/ldap: login/{name}",
     "auth/radius: login login/{name}",
     "auth/userpass: login/{name}",
     "pki: revoke revoke-with-key",
 )
-"""A revocation, a seal or a login must not fail because its path has an empty segment."""
+"""A revocation, a seal, a login or a renewal must not fail because its path has an empty segment."""
 _ACME_NONCE = Routes("pki: acme/new-nonce {directory...}/acme/new-nonce")
 
 _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader", "sys/init"))
@@ -263,9 +262,7 @@ class VaultGateway:
         except NotFound as error:
             if error.details == NO_ROUTE:
                 return _explain_unrouted(parsed, await self._resolve_again(parsed.route), call, error)
-            if error.details != read_forms.DELETES_FOLDER:
-                raise
-            response = Response()
+            raise
         except ShareRejected as error:
             if error.details.get("kind") != "repeated" or parsed.path != UNSEAL_PATH:
                 raise
@@ -273,7 +270,6 @@ class VaultGateway:
             return build_response(status, Operation.READ, parsed.route, call.id)  # a repeated share is not an error
         if not parsed.route.engine:
             parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
-        doubt = response.doubt
         response = adapt_response(response, parsed.operation, parsed.route)
         if (
             parsed.may_be_cached
@@ -282,10 +278,8 @@ class VaultGateway:
         ):
             response = msgspec.structs.replace(response, mount_type="")
         if is_expensive(response):
-            reply = await json_worker.run(_encode, response, parsed, call)
-        else:
-            reply = _encode(response, parsed, call)
-        return reply._replace(headers=(*reply.headers, (_DOUBT_HEADER, doubt.encode()))) if doubt else reply
+            return await json_worker.run(_encode, response, parsed, call)
+        return _encode(response, parsed, call)
 
     async def _is_cacheable(self, parsed: VaultRequest, call: Call, response: Response) -> bool:
         if not proxy_cache.is_checkable(parsed, call, response):

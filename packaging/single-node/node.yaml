@@ -1,6 +1,5 @@
 # One durable node. docs/getting-started/single-node.md explains how to choose an address and how to add nodes.
 node_id: node-1
-strict_requests: true  # applies only when the cluster is initialized
 data_dir: "/var/lib/holdfast"
 
 api:  # for clients

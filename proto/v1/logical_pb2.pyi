@@ -60,8 +60,8 @@ class ExecuteRequest(_message.Message):
     ignore_unknown: _builtins.bool
     """In a write, an unknown parameter causes a warning instead of an error. Nodes older than 0.3.0 still reject it."""
     has_final_slash: _builtins.bool
-    """The user wrote the path of this write with a final slash, which the client has removed. Under strict_requests, the
-    write is rejected if that slash selects a broader route. Nodes older than 0.9.0 ignore it.
+    """The user wrote the path of this write with a final slash, which the client has removed. The write is rejected
+    if an empty variable in place of a last segment would select another route or object.
     """
     def __init__(
         self,
@@ -92,7 +92,6 @@ class ExecuteResponse(_message.Message):
     LEASE_DURATION_S_FIELD_NUMBER: _builtins.int
     RENEWABLE_FIELD_NUMBER: _builtins.int
     WRAP_INFO_FIELD_NUMBER: _builtins.int
-    DOUBT_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """A JSON object in UTF-8; empty if the operation returns no data."""
     request_id: _builtins.str
@@ -110,8 +109,6 @@ class ExecuteResponse(_message.Message):
     """A JSON object in UTF-8 that describes the wrapping token, like `wrap_info` in Vault's responses; empty if the
     response is not wrapped. Request wrapping with the metadata x-vault-wrap-ttl, a duration such as 5m.
     """
-    doubt: _builtins.str
-    """A warning for the user if the request has a spelling that an empty variable also produces; otherwise empty."""
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -125,11 +122,10 @@ class ExecuteResponse(_message.Message):
         lease_duration_s: _builtins.int = ...,
         renewable: _builtins.bool = ...,
         wrap_info: _builtins.bytes = ...,
-        doubt: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth", b"auth", "data", b"data", "doubt", b"doubt", "lease_duration_s", b"lease_duration_s", "lease_id", b"lease_id", "renewable", b"renewable", "request_id", b"request_id", "warnings", b"warnings", "wrap_info", b"wrap_info"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth", b"auth", "data", b"data", "lease_duration_s", b"lease_duration_s", "lease_id", b"lease_id", "renewable", b"renewable", "request_id", b"request_id", "warnings", b"warnings", "wrap_info", b"wrap_info"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -508,7 +508,6 @@ class ServiceStatusResponse(_message.Message):
     REPLICATION_DR_MODE_FIELD_NUMBER: _builtins.int
     REPLICATION_PERFORMANCE_MODE_FIELD_NUMBER: _builtins.int
     VAULT_MODE_FIELD_NUMBER: _builtins.int
-    STRICT_REQUESTS_FIELD_NUMBER: _builtins.int
     DIFFERING_SETTINGS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     ready: _builtins.bool
@@ -525,7 +524,6 @@ class ServiceStatusResponse(_message.Message):
     """The cluster's replication roles: "primary", "secondary" or "disabled"."""
     replication_performance_mode: _builtins.str
     vault_mode: _builtins.bool
-    strict_requests: _builtins.bool
     @_builtins.property
     def differing_settings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Each cluster setting that differs from this node's, with the member."""
@@ -543,12 +541,11 @@ class ServiceStatusResponse(_message.Message):
         replication_dr_mode: _builtins.str = ...,
         replication_performance_mode: _builtins.str = ...,
         vault_mode: _builtins.bool = ...,
-        strict_requests: _builtins.bool = ...,
         differing_settings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "failure_tolerance", b"failure_tolerance", "serves_writes", b"serves_writes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "differing_settings", b"differing_settings", "failure_tolerance", b"failure_tolerance", "next_step", b"next_step", "node_id", b"node_id", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "serves_reads", b"serves_reads", "serves_writes", b"serves_writes", "strict_requests", b"strict_requests", "vault_mode", b"vault_mode"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "differing_settings", b"differing_settings", "failure_tolerance", b"failure_tolerance", "next_step", b"next_step", "node_id", b"node_id", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "serves_reads", b"serves_reads", "serves_writes", b"serves_writes", "vault_mode", b"vault_mode"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failure_tolerance: _TypeAlias = _typing.Literal["failure_tolerance"]  # noqa: Y015
     _WhichOneofArgType__failure_tolerance: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance"]  # noqa: Y015

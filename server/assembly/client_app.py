@@ -55,7 +55,6 @@ def build_client_app(
     gateways = Gateways(
         get_settings=inspector.get_http_settings,
         is_vault_mode=inspector.is_vault_mode,
-        is_strict=inspector.is_strict,
         public_metrics=public_metrics,
         grpc=grpc,
         vault=VaultGateway(

@@ -7,7 +7,6 @@ from functools import partial
 import holdfast
 from holdfast.core.recovery.restore.records import Declarations
 from holdfast.core.scheduling.suspension import SuspensionDetector
-from holdfast.core.strict_requests.state import store_strict_requests
 from holdfast.core.vault_mode_setting import store_vault_mode
 from holdfast.server.assembly.audit import AuditParts
 from holdfast.server.assembly.base import BaseParts
@@ -157,6 +156,4 @@ async def _bootstrap(config: NodeConfig, keys: KeyParts, later: Later, txn: Tran
     vault_mode, strict_rules = initial_mode(config)
     if vault_mode or strict_rules:
         store_vault_mode(txn, enabled=vault_mode, strict_rules=strict_rules)
-    if config.strict_requests:
-        store_strict_requests(txn, enabled=True)
     return await later.requests.core.bootstrap(txn)

@@ -230,7 +230,6 @@ def _observation_mounts(base: BaseParts, leader: LeaderParts, members: MemberPar
             members=members.health,
             differing_settings=members.settings.describe,
             is_vault_mode=lambda: later.requests.core.inspector.is_vault_mode(),
-            is_strict=lambda: later.requests.core.inspector.is_strict(),
             calls=base.network,
             runtime=base.runtime,
         ).mounts(),

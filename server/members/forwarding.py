@@ -62,14 +62,16 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     has_final_slash: bool = False
     has_empty_filter: bool = False
     unverified: bool = False
-    """Ignored. Release 0.9.0 sends it."""
+    """This field and the previous one are ignored. Release 0.9.0 sends them."""
 
     def __repr__(self) -> str:
         return f"_ForwardedRequest(id={self.id!r})"
 
 
 _AS_IT_IS = tuple(
-    name for name in _ForwardedRequest.__struct_fields__ if name not in ("data", "unverified", "authorize_only")
+    name
+    for name in _ForwardedRequest.__struct_fields__
+    if name not in ("data", "has_empty_filter", "unverified", "authorize_only")
 )
 """The fields of a Request that are copied unchanged into the message that forwards it to the leader."""
 

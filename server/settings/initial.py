@@ -25,7 +25,6 @@ REMEDIES = {
     "cluster_name": "the status and the backups keep the cluster's first name",
     "vault_mode": "that does not switch an existing cluster: see `holdfast operator vault-mode`",
     "strict_rules": "that does not switch an existing cluster: set it in sys/config/vault-mode",
-    "strict_requests": "that does not switch an existing cluster: see `holdfast operator strict-requests`",
     "cluster.advertise": (
         "the other members keep the earlier address: change it back, or see"
         " docs/operations/members.md#change-an-address"
@@ -35,9 +34,6 @@ REMEDIES = {
     "initialize.threshold": _REKEY,
     "initialize.requests": "they run only until the initialization has finished: send later ones yourself",
 }
-
-_ADDED_LATER = {"strict_requests": False}
-"""The values of the settings that the previous start did not record, because it ran an earlier release."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -60,8 +56,7 @@ def record_and_find_ignored(config: NodeConfig, *, initialized: bool, members: S
             replace_file(file, msgspec.json.encode(now))
         except OSError as error:
             _log.warning("initial_settings_not_saved", problem=error.strerror)
-    known = {key: _digest(value) for key, value in _ADDED_LATER.items()} | before
-    changed = [key for key in now if now[key] != known.get(key)] if initialized and before else []
+    changed = [key for key in now if now[key] != before.get(key)] if initialized and before else []
     ignored = [key for key in changed if key not in _list_applied(config, members)]
     if ignored:
         _log.warning("settings_ignored", message=describe_ignored(ignored))
@@ -87,7 +82,6 @@ def _read_values(config: NodeConfig) -> dict[str, object]:
     values: dict[str, object] = {
         "api.advertise": config.api.url,
         "cluster_name": config.cluster_name,
-        "strict_requests": config.strict_requests,
         "cluster.advertise": config.cluster.advertise,
     }
     if config.vault_mode is not None:

@@ -150,7 +150,6 @@ CLUSTER_SETTINGS: Mapping[str, ClusterSetting] = {
     "insecure_settings": _ALL_CLUSTERS,
     "vault_mode": _INITIAL_MODE,
     "strict_rules": _INITIAL_MODE,
-    "strict_requests": _PLAIN,
     "outbound_proxy.url": _manual("the outbound_proxy section", compared=bool),
     "plugins": ClusterSetting(
         compared=forms.as_set, needs=lambda names: f"install {', '.join(names)}", across_clusters=True

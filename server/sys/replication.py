@@ -33,7 +33,6 @@ from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_op
 from holdfast.core.plugin.internal.node_actions import OPERATION_TOKEN
 from holdfast.core.recovery.restore.records import Declarations
 from holdfast.core.recovery.unsent.service import UnsentChanges
-from holdfast.core.strict_requests.fields import FilterTexts, without_blank
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.drill_promotion import DrillPromotion
@@ -120,7 +119,9 @@ _PROMOTE_DRILL = {
 }
 _FILTER = {
     "mode": Text("deny excludes the listed paths; allow excludes all other mounts and namespaces.", required=True),
-    "paths": FilterTexts("The mounts and namespaces to allow or deny, such as secret/ or team-1/."),
+    "paths": Texts(
+        "The mounts and namespaces to allow or deny, such as secret/ or team-1/.", if_empty=IfEmpty.EVERYTHING
+    ),
 }
 STOP_WRITES_S_MIN = 10
 
@@ -429,7 +430,13 @@ class ReplicationPaths:
     async def _set_filter(self, ctx: ActionContext) -> Response:
         if ctx.data["mode"] not in ("allow", "deny"):
             raise InvalidArgument("mode must be allow or deny", field="mode")
-        paths = without_blank(ctx.data["paths"])
+        paths = ctx.data["paths"]
+        if ctx.data["mode"] == "deny" and not paths:
+            raise InvalidArgument(
+                "a deny filter without paths would replicate every mount to the secondary: name the paths, or delete"
+                " the filter",
+                field="paths",
+            )
         await self._filters.set(ctx.fields["id"], paths, allow=ctx.data["mode"] == "allow")
         fence = self._replication.fence
         warnings = (UNREPLICATED_WARNING,) if fence.rejects_writes() or fence.may_be_replaced() else ()

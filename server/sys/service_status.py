@@ -45,7 +45,6 @@ class ServiceStatusPaths:
         health: Callable[[], HealthReport],
         members: MemberHealth,
         is_vault_mode: Callable[[], Awaitable[bool]],
-        is_strict: Callable[[], Awaitable[bool]],
         differing_settings: Callable[[], list[str]] = list,
         calls: PeerCalls,
         runtime: Runtime,
@@ -53,7 +52,6 @@ class ServiceStatusPaths:
         self._health = health
         self._members = members
         self._is_vault_mode = is_vault_mode
-        self._is_strict = is_strict
         self._differing_settings = differing_settings
         self._calls = calls
         serve_member(calls, _CALL, self._reply, runtime.on_fatal)
@@ -80,7 +78,6 @@ class ServiceStatusPaths:
                 "replication_dr_mode": report.dr_mode,
                 "replication_performance_mode": report.performance_mode,
                 "vault_mode": await self._is_vault_mode(),
-                "strict_requests": await self._is_strict(),
                 **({"differing_settings": differing} if (differing := self._differing_settings()) else {}),
             }
         )

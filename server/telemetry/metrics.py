@@ -22,7 +22,6 @@ from prometheus_client.registry import Collector
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
 from holdfast.core.fairness.limit import LimitRegistry
 from holdfast.core.outbound.resources import Resources
-from holdfast.server.telemetry.doubtful_requests import DoubtfulRequestCollector
 from holdfast.server.telemetry.limits import LimitCollector
 from holdfast.server.telemetry.outbound import OutboundCollector
 from holdfast.server.telemetry.vault_aliases import VaultAliases, declare_counters
@@ -122,7 +121,6 @@ class Metrics:
         self._registry.register(self.calls)
         self.process = ProcessMeter()
         self._registry.register(self.process)
-        self._registry.register(DoubtfulRequestCollector(self.process.core))
         self.limits = LimitRegistry(in_worker=in_worker)
         self._registry.register(LimitCollector(self.limits))
         self._outbound = OutboundCollector()

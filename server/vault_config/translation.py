@@ -101,8 +101,8 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "outbound_proxy": _read_proxy(top),
         **_read_plugins(top),
         "insecure_settings": top.text("insecure_settings"),
-        "strict_requests": top.flag("strict_requests"),
     }
+    top.flag("strict_requests")  # a setting of 0.9.0, which has no effect
     mode, ui = _read_mode(top), _read_ui(top)
     top.finish()
     return {name: value for name, value in document.items() if value} | mode | ({} if ui else {"ui": False})

@@ -19,7 +19,7 @@ from support.servers.kube_server import KubeServer
 API_PORT = 8200
 DEADLINE_S = 300
 
-_CONFIG = {"strict_requests": True, "disk_reserve": 0}
+_CONFIG = {"disk_reserve": 0}
 
 
 class Response(NamedTuple):

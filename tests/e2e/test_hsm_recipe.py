@@ -25,7 +25,7 @@ def test_empty_token_leads_to_a_verified_certificate(tmp_path: Path, monkeypatch
     (tmp_path / "tokens").mkdir()
     (tmp_path / "softhsm2.conf").write_text(f"directories.tokendir = {tmp_path}/tokens\n")
     monkeypatch.setenv("SOFTHSM2_CONF", str(tmp_path / "softhsm2.conf"))
-    with running_cluster(1, configured(strict_rules=True, strict_requests=True)) as running:
+    with running_cluster(1, configured(strict_rules=True)) as running:
         [node] = running.cluster.nodes
         environment = {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",

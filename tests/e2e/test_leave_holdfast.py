@@ -225,7 +225,7 @@ def move(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     program = Path(require("vault") if is_vault else BAO).absolute()
     home = tmp_path_factory.mktemp("home")
     with ExitStack() as stack:
-        settings = configured(vault_mode=True, strict_rules=True, strict_requests=True)
+        settings = configured(vault_mode=True, strict_rules=True)
         running = stack.enter_context(running_cluster(1, settings))
         holdfast = Api.of_cluster(running)
         stack.callback(holdfast.close)

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.vault_mode(T
 
 PAGE = "operations/notifications"
 
-running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
+running = own_cluster(1, configured(strict_rules=True))
 
 
 @pytest.mark.parametrize("reader", ["team member", "administrator"])

@@ -25,7 +25,7 @@ def test_operator_page_examples_succeed(tmp_path: Path) -> None:
     marked = {page.stem for page in DOCS.rglob("*.md") if BLOCK.search(page.read_text())}
     assert marked == set(PAGES)
     (tmp_path / "admin.hcl").write_text(ADMINISTRATOR["admin"])
-    strict = configured(strict_rules=True, strict_requests=True)
+    strict = configured(strict_rules=True)
     with running_cluster(1, strict) as running, administrator(running) as token:
         environment = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",

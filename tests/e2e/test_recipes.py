@@ -49,7 +49,7 @@ TESTED_ELSEWHERE = {
 }
 """The recipes that need another environment, with the directory of their tests."""
 
-running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
+running = own_cluster(1, configured(strict_rules=True))
 
 
 def page(name: str) -> pytest.MarkDecorator:

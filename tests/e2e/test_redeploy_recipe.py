@@ -24,7 +24,7 @@ from holdfast.server.certificates.pki import create_ca, issue_node
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.vault_mode(True), pytest.mark.requires("jq")]
 
-running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
+running = own_cluster(1, configured(strict_rules=True))
 
 DEPLOY = """#!/bin/sh
 echo attempt >> attempts

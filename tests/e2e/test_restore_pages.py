@@ -24,7 +24,7 @@ RESTORE = "holdfast operator raft snapshot restore -yes backup.hfsnap"
 REPAIR = "holdfast operator raft snapshot repair"
 TEXT = "aGk="
 
-running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
+running = own_cluster(1, configured(strict_rules=True))
 
 
 @pytest.fixture

@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.vault_mode(True), pytest.mark.requir
 DOCS = ROOT / "docs"
 _BLOCK = re.compile(r"<!-- try: task -->\n```\w+\n(.*?)```", re.DOTALL)
 
-running = own_cluster(1, configured(strict_rules=True, strict_requests=True))
+running = own_cluster(1, configured(strict_rules=True))
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from support.pytest_plugins.prerequisites import ROOT
 from pods.kubernetes import MACHINE_VARIABLE, kubernetes
 from pods.release import AGE_SEAL, Release
 
-TUTORIAL_VALUES = {"strict": True, "config": {"strict_requests": True}}
+TUTORIAL_VALUES = {"strict": True}
 """What the application tutorial requires of the chart."""
 
 

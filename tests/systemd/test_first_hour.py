@@ -133,7 +133,7 @@ def create_administrator(reader: Reader) -> None:
 def check_strict_settings(reader: Reader) -> None:
     """Require the initial settings of the package's node.yaml."""
     check(reader.shell, "holdfast operator vault-mode status", "Vault mode is on. …(strict_rules).")
-    check(reader.shell, "holdfast token create -policy='' || true", "Error: …strict_requests on. Nothing was done.")
+    check(reader.shell, "holdfast token create -policy='' || true", "Error: -policy is empty…Nothing was done.")
 
 
 def set_up_team(reader: Reader, provider: str) -> None:

@@ -7,7 +7,7 @@ import click
 
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+from holdfast.client.cli.doubtful import Reaction, report_doubtful
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.paths import describe_stray_slash
 from holdfast.client.cli.invocation import has_stray_slash
@@ -70,7 +70,7 @@ def set_(app: App, name: str) -> None:
             raise LocalError(f"{path} is not a file. A context stores the path, so it must exist.", field=setting)
     if has_stray_slash(namespace := app.settings.get("namespace", "")):
         problem, advice = describe_stray_slash("-namespace", namespace, instead_of_nothing="omit -namespace")
-        report_doubtful(app, problem, advice, on_strict=OnStrict.WARN)
+        report_doubtful(app, problem, advice, Reaction.WARN)
     store = ContextStore(app.home)
     changes = _describe_changes(store, defined)
     store.save(defined)

@@ -12,6 +12,7 @@ from holdfast.client.cli.dialects.logical import logical_dialect
 from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import field_option, raw_format_option
 from holdfast.client.cli.groups import SETTINGS, Command
+from holdfast.client.cli.input.paths import check_api_path
 from holdfast.client.cli.output.auth_output import show_auth
 from holdfast.client.cli.output.errors import reading
 from holdfast.client.cli.output.formats import pairs
@@ -78,6 +79,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
     """
     if not data and not force:
         raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
+    path = check_api_path(app, path)
     parameters = app.data(data).fields
     with logical_dialect(app).connect(path, "put") as client:
         response = client.logical.write(path, parameters, ignore_unknown=True)
@@ -101,6 +103,7 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str, *, force: bool
     """
     if not data and not force:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
+    path = check_api_path(app, path)
     parameters = app.data(data).fields
     with logical_dialect(app).connect(path, "patch") as client:
         response = client.logical.patch(path, parameters, ignore_unknown=True)
@@ -139,6 +142,7 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     Example:
       holdfast delete secret/data/myapp/db
     """
+    path = check_api_path(app, path)
     parameters = app.data(data).fields
     dialect = logical_dialect(app)
     with dialect.connect(path, "delete") as client:

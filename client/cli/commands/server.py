@@ -48,7 +48,6 @@ from holdfast.common.file_kinds import is_file
     default=None,
     help="With -dev: =false selects Vault's rules for lists and templates.",
 )
-@click.option("--dev-strict-requests", is_flag=True, help="With -dev: reject what an empty variable may have widened.")
 @click.option("--dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @click.option(
     "--dev-tls-cert-dir",

@@ -142,7 +142,6 @@ def _service_facts(service: ServiceStatus | None) -> dict[str, Any]:
         "serves_writes": service.serves_writes,
         "failure_tolerance": service.failure_tolerance,
         "vault_mode": service.vault_mode,
-        "strict_requests": service.strict_requests,
     }
 
 
@@ -154,7 +153,6 @@ def _service_rows(status: SealStatus, service: ServiceStatus | None) -> dict[str
         "Serves Writes": "unknown" if service.serves_writes is None else service.serves_writes,
         "Failure Tolerance": "unknown" if service.failure_tolerance is None else service.failure_tolerance,
         "Vault Mode": "on" if service.vault_mode else "off",
-        "Strict Requests": "on" if service.strict_requests else "off",
     }
 
 

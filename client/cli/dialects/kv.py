@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.input.paths import PathUse, check_paths
+from holdfast.client.cli.input.paths import PathUse, check_changed_name, check_paths
 
 if TYPE_CHECKING:
     from holdfast.client.cli.app import App
@@ -62,6 +62,8 @@ def kv_dialect(app: App, use: PathUse, mount: str, path: str) -> KvDialect:
     from holdfast.client.cli.kv.paths import mount_and_path
 
     mount_and_path(mount, path, whole_mount=use is PathUse.LIST)
+    if use is PathUse.CHANGE:
+        check_changed_name(path)
     check_paths(app, use, path, mount=mount)
     if app.follows(Difference.REQUESTS):
         from holdfast.client.cli.vault.kv import VaultKv

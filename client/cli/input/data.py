@@ -29,14 +29,12 @@ class ParsedData:
     exposed: keys that look secret and whose values were on the command line.
     marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
     notes: how values in files were interpreted, such as which keys had references.
-    secret_keys: keys that are the last line of a base64 value that the shell has split. They must not be printed.
     """
 
     fields: dict[str, Any] = field(repr=False)
     exposed: tuple[str, ...] = ()
     marked: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
-    secret_keys: tuple[str, ...] = field(default=(), repr=False)
 
 
 def parse_data(
@@ -54,15 +52,14 @@ def parse_data(
 
     files_override: as in Vault's command, a file may share keys with other arguments, and replaces earlier values.
     """
-    from holdfast.client.cli.input.split_base64 import ADVICE, find_later_lines  # most commands parse no data
+    from holdfast.client.cli.input.split_base64 import check_not_split  # most commands parse no data
 
     fields: dict[str, Any] = {}
     exposed: list[str] = []
     marked: list[str] = []
     notes: list[str] = []
     repeated: dict[str, list[Any]] = {}
-    later_lines = find_later_lines(arguments)
-    secret_keys = tuple(line.rstrip("=") for line in later_lines)
+    check_not_split(arguments)
 
     def add_file(more: dict[str, Any]) -> None:
         for key in more if files_override else ():
@@ -79,9 +76,6 @@ def parse_data(
             add_file(parse_file(text, file_format or format_of(name), name, notes.append))
         else:
             key, equals, value = argument.partition("=")
-            if not equals and argument in later_lines:
-                problem = "invalid data argument: the shell seems to have split a base64 value at its line breaks"
-                raise LocalError(f"{problem}, so {ADVICE}.", field="data")
             if not equals or not key:
                 raise LocalError("invalid data argument. Use key=value, key=@file, key=- or @file.json.", field="data")
             literal, text = _value(key, value, read_input)
@@ -94,8 +88,7 @@ def parse_data(
                 repeated[key] = earlier if isinstance(earlier, list) else [earlier]
             repeated.setdefault(key, []).append(text)
     _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
-    printable = tuple(key for key in dict.fromkeys(exposed) if key not in secret_keys)
-    return ParsedData(fields, exposed=printable, marked=tuple(marked), notes=tuple(notes), secret_keys=secret_keys)
+    return ParsedData(fields, exposed=tuple(dict.fromkeys(exposed)), marked=tuple(marked), notes=tuple(notes))
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:

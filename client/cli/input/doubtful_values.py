@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.differences import Difference
-from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+from holdfast.client.cli.doubtful import Reaction, report_doubtful
 from holdfast.client.cli.input.paths import describe_stray_slash
 from holdfast.client.cli.invocation import has_stray_slash
 from holdfast.client.cli.requests.consequences import Consequence, find_consequence
@@ -33,8 +33,11 @@ _FLAG_BY_VARIABLE = {"ADDR": "addresses", "NAMESPACE": "namespace", "TOKEN": "to
 
 
 def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
-    """Warn of each doubtful value. Under `strict_requests`, raise LocalError if the command changes something."""
+    """Raise LocalError for a doubtful value if the command changes something, and otherwise warn of it."""
     if app.follows(Difference.EMPTY_VALUES):
+        if app.command == "token create" and "-role" in app.empty_parameters:
+            problem = "-role is empty, so the token would inherit all policies of the caller"
+            report_doubtful(app, problem, "give it a value, or omit it", Reaction.REJECT)
         _warn_of_values_that_vault_rejects(app)
         return
     consequence = find_consequence(app.command, parameters)
@@ -48,15 +51,15 @@ def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
             if consequence is not Consequence.READS:
                 doubts += _describe_empty_variables(app)
                 slash_doubts += _describe_namespace_slashes(app)
-    stops_change = OnStrict.REJECT if consequence is Consequence.CHANGES else OnStrict.WARN
-    stops_migration = OnStrict.REJECT if consequence is Consequence.MIGRATES else stops_change
+    stops_change = Reaction.REJECT if consequence is Consequence.CHANGES else Reaction.WARN
+    stops_migration = Reaction.REJECT if consequence is Consequence.MIGRATES else stops_change
     for problem, advice in context_doubts:
-        report_doubtful(app, problem, advice, on_strict=stops_change)
+        report_doubtful(app, problem, advice, stops_change)
     for problem, advice in doubts:
-        report_doubtful(app, problem, advice, on_strict=stops_migration)
-    asks = OnStrict.CONFIRM if stops_migration is OnStrict.REJECT else OnStrict.WARN
+        report_doubtful(app, problem, advice, stops_migration)
+    asks = Reaction.CONFIRM if stops_migration is Reaction.REJECT else Reaction.WARN
     for problem, advice in slash_doubts:
-        report_doubtful(app, problem, advice, on_strict=asks)
+        report_doubtful(app, problem, advice, asks)
 
 
 def _warn_of_values_that_vault_rejects(app: App) -> None:

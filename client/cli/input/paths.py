@@ -21,11 +21,11 @@ class PathUse(enum.Enum):
     LIST = enum.auto()
     """It lists, searches or exports a folder or a mount."""
     CHANGE = enum.auto()
-    """It changes one secret. The node rejects an empty segment."""
+    """It changes one secret."""
     RECURSIVE = enum.auto()
     """It changes or deletes everything below the path."""
     REVOCATION = enum.auto()
-    """It revokes everything below the path. No slash at either end stops it; the node warns of a final one."""
+    """It revokes everything below the path. No slash stops it."""
 
 
 def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_flag: str = "") -> None:
@@ -40,13 +40,13 @@ def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_fla
         if use is PathUse.RECURSIVE:
             _require_segments(path, mount if has_mount else "")
         elif use is PathUse.REVOCATION:
-            _require_segments(path.strip("/"), "")
+            _require_segments(re.sub("/+", "/", path), "")
     if use is PathUse.RECURSIVE or (use is PathUse.CHANGE and not has_mount):
         _check_mount(app, mount)
     doubtful = {path: flaw for path in paths if (flaw := _find_flaw(use, path, has_mount=has_mount))}
     if not doubtful:
         return
-    from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+    from holdfast.client.cli.doubtful import Reaction, report_doubtful
 
     flaws = " and ".join(f"{plain(path)} {flaw}" for path, flaw in doubtful.items())
     spellings = " and ".join(_spell(path, mount) for path in doubtful)
@@ -54,8 +54,33 @@ def check_paths(app: App, use: PathUse, *paths: str, mount: str = "", folder_fla
         app,
         f"the path {flaws}, as if a variable were empty",
         f"if that is deliberate, write {spellings}{f', with {folder_flag}' if folder_flag else ''}",
-        on_strict=OnStrict.CONFIRM,
+        Reaction.WARN if use is PathUse.REVOCATION else Reaction.CONFIRM,
     )
+
+
+def check_changed_name(name: str) -> None:
+    """Raise LocalError if the name of a secret or a policy that a command changes ends in a slash or has `//`."""
+    if name.rstrip().endswith("/") or "//" in name:
+        flaw = "has an empty segment" if "//" in name else "ends in a slash"
+        raise LocalError(
+            f"{plain(name)} {flaw}, as if a variable were empty. If that is deliberate, write {_spell(name, '')}."
+            " Nothing was done.",
+            field="path",
+        )
+
+
+def check_api_path(app: App, path: str) -> str:
+    """Return the path that `write`, `patch` or `delete` sends. The node decides on a final slash.
+
+    Raises LocalError for `//`, except in a revocation, a seal, a login or a renewal.
+    """
+    if "//" not in path:
+        return path
+    from holdfast.client.cli.requests.consequences import Consequence, find_consequence
+
+    if find_consequence(app.command, {"path": path}) is Consequence.CHANGES:
+        check_changed_name(path)
+    return re.sub("/+", "/", path)
 
 
 def describe_stray_slash(name: str, value: str, *, instead_of_nothing: str) -> tuple[str, str]:
@@ -72,10 +97,10 @@ def describe_stray_slash(name: str, value: str, *, instead_of_nothing: str) -> t
 
 def _check_mount(app: App, mount: str) -> None:
     if has_stray_slash(mount):
-        from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+        from holdfast.client.cli.doubtful import Reaction, report_doubtful
 
         problem, advice = describe_stray_slash("-mount", mount, instead_of_nothing="omit -mount")
-        report_doubtful(app, problem, advice, on_strict=OnStrict.CONFIRM)
+        report_doubtful(app, problem, advice, Reaction.CONFIRM)
 
 
 def _require_segments(path: str, mount: str) -> None:
@@ -94,9 +119,9 @@ def _require_segments(path: str, mount: str) -> None:
 def _find_flaw(use: PathUse, path: str, *, has_mount: bool) -> str:
     """Return what makes a path doubtful, as the predicate of a sentence, or "" if nothing does."""
     is_recursive = use is PathUse.RECURSIVE
-    if use in (PathUse.READ, PathUse.LIST) and "//" in path:
+    if use in (PathUse.READ, PathUse.LIST, PathUse.REVOCATION) and "//" in path:
         return "has an empty segment"
-    if is_recursive and path.endswith("/"):
+    if (is_recursive or use is PathUse.REVOCATION) and path.endswith("/"):
         return "ends in a slash"
     lists_mount = use is PathUse.LIST and path == "/"
     if path.startswith("/") and (has_mount or is_recursive) and not lists_mount:

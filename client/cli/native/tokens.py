@@ -1,5 +1,6 @@
 """The `token` and `lease` commands of `holdfast`."""
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -53,7 +54,8 @@ class NativeTokens(Dialect):
             raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
         data: dict[str, object] = {"sync": True} if sync else {}
         if prefix:
-            call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{target.lstrip('/')}"  # a final slash warns
+            folder = re.sub("/+", "/", target).lstrip("/")  # with a final slash, -force keeps the leases that fail
+            call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{folder}"
         else:
             call, data = "sys/leases/revoke", {"lease_id": target, "sync": sync}
         if local:

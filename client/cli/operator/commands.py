@@ -40,7 +40,6 @@ operator.add_later(
         "drill": "holdfast.client.cli.operator.drill:drill",
         "inconsistency": "holdfast.client.cli.operator.inconsistency:inconsistency",
         "drill-state": "holdfast.client.cli.operator.drill_state:drill_state",
-        "strict-requests": "holdfast.client.cli.operator.strict_requests:strict_requests",
         "vault-mode": "holdfast.client.cli.operator.vault_mode:vault_mode",
         "feature-level": "holdfast.client.cli.operator.feature_level:feature_level",
         "generate-root": "holdfast.client.cli.operator.keys:generate_root",

@@ -15,14 +15,9 @@ _RESPONSE_S = 10.0
 
 def ask_vault_mode(config: ClientConfig, *, verify: bool) -> bool | None:
     """Return whether the cluster is in Vault mode, or None if no unsealed node responds."""
-    return ask_setting(VAULT_MODE_HEADER, config, verify=verify)
-
-
-def ask_setting(header: str, config: ClientConfig, *, verify: bool) -> bool | None:
-    """Return whether the setting that `sys/health` reports in a header is on, or None if no unsealed node responds."""
     for response in _health_responses(config, verify=verify):
-        if header in response.headers or response.status == 200:
-            return header in response.headers
+        if VAULT_MODE_HEADER in response.headers or response.status == 200:
+            return VAULT_MODE_HEADER in response.headers
     return None
 
 

@@ -5,8 +5,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, cast
 
-import click
-
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.output.errors import RequestDenied, is_denied_by_policies
@@ -94,8 +92,6 @@ class CommandClient(QuietClient):
             if not request_of(call).path.startswith("sys/internal/"):  # the CLI's own lookups
                 for warning in response.warnings:
                     self._caution(warning)
-            if response.doubt:  # no format has it on standard output
-                click.echo(f"Warning: {response.doubt}.", err=True)
             if response.wrap_info is not None:
                 raise ResponseWrapped(response)
         return cast("T", response)

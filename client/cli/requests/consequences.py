@@ -18,7 +18,7 @@ class Consequence(enum.Enum):
     REVOKES = enum.auto()
     """It revokes or seals, which must not fail in an emergency."""
     AUTHENTICATES = enum.auto()
-    """It gets or renews a token, which a revocation may need."""
+    """It logs in or renews, which a revocation or a running application may need."""
     MIGRATES = enum.auto()
     CHANGES = enum.auto()
 
@@ -62,7 +62,6 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "operator replication": "status",
         "operator replication unsent": "list read",
         "operator seal-provider": "list test",
-        "operator strict-requests": "status",
         "operator vault-mode": "status",
         "person": "status",
         "plugin": "info list",
@@ -79,7 +78,7 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "operator replication": "revoke-secondary",
         "token": "revoke",
     },
-    Consequence.AUTHENTICATES: {"": "auth login", "token": "renew"},
+    Consequence.AUTHENTICATES: {"": "auth login", "lease": "renew", "token": "renew"},
 }
 """The subcommands of each group."""
 
@@ -93,6 +92,9 @@ _REVOKING_PATHS = {
 }
 """The paths at which a generic command revokes or seals."""
 
+_AUTHENTICATING_PATH = r"(.+/)?(auth/.+/login(/[^/]+)?|sys/mfa/validate|(sys|sys/leases|auth/token)/renew[a-z-]*(/.*)?)"
+"""The paths at which `write` logs in or renews."""
+
 
 def find_consequence(command: str, parameters: Mapping[str, Any]) -> Consequence:
     """Return what a command, such as "kv get", does with these values of its flags and arguments."""
@@ -102,9 +104,12 @@ def find_consequence(command: str, parameters: Mapping[str, Any]) -> Consequence
             return consequence
     if any(parameters.get(switch) is True for switch in _READING_SWITCHES):
         return Consequence.READS
-    is_revoking_path = command in _REVOKING_PATHS and re.fullmatch(
-        _REVOKING_PATHS[command], parameters["path"].strip("/")
-    )
-    if is_revoking_path or parameters.get("revoke") is True:
+    if command in _REVOKING_PATHS:
+        path = re.sub("/+", "/", parameters["path"]).strip("/")
+        if re.fullmatch(_REVOKING_PATHS[command], path):
+            return Consequence.REVOKES
+        if command == "write" and re.fullmatch(_AUTHENTICATING_PATH, path):
+            return Consequence.AUTHENTICATES
+    if parameters.get("revoke") is True:
         return Consequence.REVOKES
     return Consequence.MIGRATES if group == "migrate" else Consequence.CHANGES

@@ -67,8 +67,6 @@ _WITHOUT_POLICY = (
     "operator raft join-token revoke",
     "operator replication disable",
     "operator replication promote",
-    "operator strict-requests disable",
-    "operator strict-requests enable",
     "operator vault-mode disable",
     "operator vault-mode enable",
     "path-help",

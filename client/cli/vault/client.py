@@ -73,7 +73,6 @@ class VaultClient:
 
     intercept: is called before a request is sent, and may raise ReplacementOutput instead.
     wrapped: returns the output that replaces the command's after a wrapped response.
-    caution: is called with the node's warning about a doubtful spelling.
     """
 
     def __init__(
@@ -85,7 +84,6 @@ class VaultClient:
         follows_redirects: bool,
         intercept: Callable[[Request], None],
         wrapped: Callable[[VaultResponse], ReplacementOutput],
-        caution: Callable[[str], None],
     ) -> None:
         self._config = config
         self._address = address
@@ -93,7 +91,6 @@ class VaultClient:
         self._follows_redirects = follows_redirects
         self._intercept = intercept
         self._wrapped = wrapped
-        self._caution = caution
         self._tls: ssl.SSLContext | None = None
         self.logical = self
 
@@ -153,8 +150,6 @@ class VaultClient:
         """Send a request whose response is JSON. Raises the `wrapped` output for a wrapped response."""
         with self._open(request) as (response, url):
             content = _read_all(response)
-        if doubt := response.getheader("x-holdfast-doubtful-request"):
-            self._caution(f"{doubt}.")
         body = _parse_object(content)
         has_result = bool(body and (body.get("data") or body.get("warnings")))  # such as a deleted version
         if _has_failed(request, response) and not (response.status == 404 and has_result and request.is_read):
@@ -292,10 +287,15 @@ class _Unreachable(errors.Unavailable):
 
 
 def _target(request: Request) -> str:
-    """Return the path and the query. As in Vault's client, empty segments are dropped."""
+    """Return the path and the query. As in Vault's client, empty segments are dropped.
+
+    A change keeps its final slash, so that the node can reject it where it would select another route or object.
+    """
     path = quote(re.sub("/+", "/", request.path.strip().strip("/")), safe="/:@$&+,;=", errors="surrogateescape")
     has_data_in_body = request.operation in ("write", "patch") and request.body is None
     query = {} if has_data_in_body else dict(request.data or {})
+    if request.path.rstrip().endswith("/") and not request.is_read:
+        path += "/"
     if request.operation == "list":
         path += "/"
         query["list"] = True

@@ -45,7 +45,6 @@ def create_client(app: App, config: ClientConfig, *, shows_requests: bool) -> Va
         follows_redirects=not stays,
         intercept=intercept,
         wrapped=lambda response: WrappedSecret(app, response),
-        caution=app.caution,
     )
 
 

@@ -260,6 +260,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     """The mount's UUID; empty outside a request."""
     vault_mode: bool = False
     """Whether the cluster is in Vault mode. Only the rows of `core/vault_mode/changes.py` depend on it."""
+    has_final_slash: bool = False
+    """The client wrote the path of this change with a final slash, as an empty variable at its end would."""
     moved_from: Scope | None = None
     """The namespace that the client named, if `scope` is that of a credential instead. For the core's own engines."""
     find_list_filter: Callable[[str], Awaitable[EntryFilter | None]] = _no_list_filter

@@ -36,6 +36,7 @@ _BOOKKEEPING = (
     "deleted-connections",
     "disabled-mounts",
     "plugin-reloads",
+    "strict-requests",  # a setting of 0.9.0, which has no effect
     removals.REMOVALS_NAME,
     removals.STATE_NAME,
 )
@@ -50,7 +51,6 @@ _API_PATHS = {
     "key-policy": "sys/rotate/config",
     "namespace": "sys/namespaces/",
     "network": "sys/network-rules/",
-    "strict-requests": "sys/config/strict-requests",
     "vault-mode": "sys/config/vault-mode",
 }
 """For the records of the core that belong to no named object, if their API path is not `sys/<area>/`."""

@@ -21,7 +21,7 @@ unreached:
       - sys/storage/raft/*
       - sys/unseal
   - reason: It sets the modes that the test compares.
-    parameters: [sys/config/strict-requests, sys/config/vault-mode]
+    parameters: [sys/config/vault-mode]
   - reason: It needs a cluster that has failed over, was restored or rolled back, or has lost its audit devices.
     parameters:
       - sys/inconsistencies/*
@@ -195,7 +195,7 @@ accepted_in_read_back:
       - pki/roles/{role} key_type
     values: ['""', "null"]
 
-# "METHOD ROUTE CAPTURE": it succeeds with that segment empty, despite strict_requests, and fails on Vault.
+# "METHOD ROUTE CAPTURE": it succeeds with that segment empty, and fails on Vault.
 accepted_segments: []
 
 # The typed gRPC methods that the test does not call.

@@ -29,7 +29,7 @@ def test_read_of_a_secret_is_audited_with_the_certificate(tmp_path: Path) -> Non
         ca = running.cluster.ca_file
         url = f"https://{node.api_address}"
         client.kv.put("db", {"value": "a"})
-        access = client.logical.write("auth/token/access-key", {}).data
+        access = client.logical.write("auth/token/access-key", {"policies": ["root"]}).data
         log = tmp_path / "audit.log"
         client.logical.write("sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
 

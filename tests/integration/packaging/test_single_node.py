@@ -84,7 +84,7 @@ def test_concurrent_runs_leave_one_private_configuration(prepared: Path) -> None
     assert {stat.S_IMODE(path.stat().st_mode) for path in (prepared, prepared / "tls")} == {0o755}
     config = load(prepared / "node.yaml")
     assert (config.api.bind, config.cluster.bind) == ("127.0.0.1:8200", "127.0.0.1:8201")
-    assert (initial_mode(config), config.strict_requests) == ((True, True), True)
+    assert initial_mode(config) == (True, True)
 
 
 @pytest.mark.parametrize("host", ["hostname=localhost", "hostname=holdfast", "ip=127.0.0.1", "ip=::1"])

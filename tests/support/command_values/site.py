@@ -47,8 +47,8 @@ def require_own_network() -> None:
 
 @contextlib.contextmanager
 def start_node(directory: Path) -> Iterator[Api]:
-    """Yield the API of a node with `strict_requests` on. Its CA is `vault-ca.pem` in the directory."""
-    flags = ["-dev", "-dev-no-store-token", "-dev-strict-requests", f"-dev-root-token-id={ROOT_TOKEN}"]
+    """Yield the API of a node. Its CA is `vault-ca.pem` in the directory."""
+    flags = ["-dev", "-dev-no-store-token", f"-dev-root-token-id={ROOT_TOKEN}"]
     flags += [f"-dev-listen-address={DEFAULT_ADDRESS}", f"-dev-tls-cert-dir={directory}"]
     command = [Path(sys.executable).with_name("holdfastd"), "server", *flags]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as node:

@@ -1,7 +1,7 @@
 """Runs the cases of `holdfast`, and yields what is wrong.
 
-With `strict_requests` on, a varied line may ask only for changes that its intended line asks for too. With it off, the
-lines get further, and their changes are applied where that leaves the node usable. No run may end in a traceback.
+A varied line may ask only for changes that its intended line asks for too. It then runs again with its changes applied,
+where that leaves the node usable. No run may end in a traceback.
 """
 
 import contextlib
@@ -22,10 +22,10 @@ _LOGINS = ("auth", "login", "token renew")
 _CLEARED_GRANTS = ("azure-vault apply -managed-identity-role",)
 """An empty value removes what the flag grants, with other requests than those that grant it."""
 _REJECTED_BY_NODE = ("notification write -path", "notification write -type")
-"""The command sends these, and the tests of `strict_requests` show that the node rejects them."""
+"""The command sends these, and test_empty_variables_node.py shows that the node rejects them."""
 _NODE_COMMANDS = ("operator", "migrate")
 _TYPICAL_COMMANDS = ("kv put", "login", "operator seal", "token create")
-"""Their shared flags and variables are also varied with `strict_requests` off."""
+"""Their shared flags and variables are also varied in the runs whose changes are applied."""
 
 
 def sweep(directory: Path, select: Callable[[Case], bool], counts: Counter[str]) -> Iterator[str]:
@@ -42,10 +42,9 @@ def sweep(directory: Path, select: Callable[[Case], bool], counts: Counter[str])
         runner.variables = site.create_objects(api, "") | shared
         for name, of_command in selected.items():
             yield from _compare_with_intended(runner, name, of_command, counts)
-        api.write("sys/config/strict-requests", enabled=False)
         for name, of_command in selected.items():
             deep = [case for case in of_command if not case.is_global or name in _TYPICAL_COMMANDS]
-            yield from _run_without_strictness(api, runner, name, deep, counts)
+            yield from _run_with_changes(api, runner, name, deep, counts)
 
 
 def _is_exempt(case: Case) -> bool:
@@ -61,17 +60,17 @@ def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], 
     run = functools.cache(runner.run)
     for case in selected:
         varied = run(case.varied)
-        counts["strict runs"] += 1
+        counts["compared runs"] += 1
         if varied.traceback:
             yield f"{case.varied}\n{varied.traceback}"
         if varied.changes and not _is_exempt(case):
             counts["comparisons"] += 1
             if further := varied.changes - run(case.intended).changes:
                 yield f"{case.varied}\n  asks for {min(further)}\n  instead of {set(run(case.intended).changes)}"
-        counts["stopped by strict_requests"] += "strict_requests on" in varied.output
+        counts["stopped"] += "Nothing was done" in varied.output
 
 
-def _run_without_strictness(
+def _run_with_changes(
     api: Api, runner: Runner, name: str, selected: Sequence[Case], counts: Counter[str]
 ) -> Iterator[str]:
     variables = {}

@@ -3,11 +3,10 @@
 A case may have the effects of the well-formed scenario. It may have further ones only if
 
 - it has them on Vault too, or, where Vault lacks the feature, omitting the parameter has them;
-- it empties a list or a map, and Vault has them for any spelling of that;
-- its value is null, which means an omitted parameter outside Vault mode and in gRPC, and omitting has them; or
-- `strict_requests` rejects it.
+- it empties a list or a map, and Vault has them for any spelling of that; or
+- its value is null, which means an omitted parameter outside Vault mode and in gRPC, and omitting has them.
 
-A blank list in a write has only the last excuse.
+A blank list in a write has no excuse.
 """
 
 import contextlib
@@ -170,11 +169,7 @@ class _Trial:
         for excuse in self._excuses(api, case):
             if not (wider := exceeding(wider, excuse)):
                 return {}
-        with api.node.strict_requests():
-            if self._players[api.node].play(case, api.send).response.status < 300:
-                return wider
-        self._report.counts["rejected only by strict_requests"] += 1
-        return {}
+        return wider
 
     def _excuses(self, api: Api, case: Case) -> Iterator[Effects]:
         if self._is_blank_write(case) or (case.subject in case.step.never_cleared and case.value is not None):

@@ -17,10 +17,10 @@ def _list_requests(routes: Routes) -> Iterator[tuple[str, Step]]:
 
 
 def find_served_without_segment(apis: Sequence[Api], vault: Server, routes: Routes) -> set[str]:
-    """Return the routes and captures that succeed with an empty segment despite `strict_requests`, but not on Vault."""
+    """Return the routes and captures that succeed with an empty segment, but not on Vault."""
     served = set()
     for node in dict.fromkeys(api.node for api in apis):
-        with everything_mounted(node, vault), node.strict_requests():
+        with everything_mounted(node, vault):
             for text, step in _list_requests(routes):
                 succeeds = any(api.send(step).status < 300 for api in apis if api.node is node)
                 if succeeds and vault.send(step).status >= 300:

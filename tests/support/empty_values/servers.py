@@ -155,15 +155,6 @@ class Node(Server):
             200, (body["data"] or {}) | body | {"lease_id": reply.lease_id, "lease_duration": reply.lease_duration_s}
         )
 
-    @contextlib.contextmanager
-    def strict_requests(self) -> Iterator[None]:
-        """Turn the setting on until the block ends."""
-        self.require(Step("sys/config/strict-requests", {"enabled": True}))
-        try:
-            yield
-        finally:
-            self.require(Step("sys/config/strict-requests", {"enabled": False}))
-
     def close(self) -> None:
         self.channel.close()
         super().close()

@@ -70,7 +70,7 @@ def vault(node: Node) -> Entries:
 
 
 def aws(node: Node) -> Entries:
-    client = node.aws(node.write("auth/token/access-key"))
+    client = node.aws(node.write("auth/token/access-key", policies=["root"]))
     for name in client.meta.service_model.operation_names:
         try:
             getattr(client, xform_name(name))()

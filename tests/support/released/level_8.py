@@ -52,7 +52,7 @@ def check_stored(node: Node, facts: dict[str, Any]) -> None:
         assert {name: current.get(name) for name in expected} == expected, path
 
 
-def check_strict_requests(node: Node, _: dict[str, Any]) -> None:
+def check_final_slash(node: Node, _: dict[str, Any]) -> None:
     assert node.http("POST", "/v1/auth/token/create/", {"policies": ["default"]})[0] == 400
 
 
@@ -166,6 +166,6 @@ def check_unsent_changes(former: Node, primary: Node, facts: dict[str, Any], key
 
 
 def check(node: Node, receiver: WebhookReceiver, facts: dict[str, Any]) -> None:
-    for part in (check_stored, check_strict_requests, check_crl, check_managed_keys, check_people):
+    for part in (check_stored, check_final_slash, check_crl, check_managed_keys, check_people):
         part(node, facts)
     check_subscriptions(node, receiver, facts)

@@ -38,7 +38,7 @@ def test_existing_demo_keeps_its_mode(tmp_path: Path, monkeypatch: pytest.Monkey
     config = tmp_path / "node-1/node.yaml"
     config.parent.mkdir()
     config.write_text("node_id: node-1\n")
-    done = CliRunner().invoke(demo.main, [f"--directory={tmp_path}", "--strict-requests"])
+    done = CliRunner().invoke(demo.main, [f"--directory={tmp_path}"])
     assert done.exit_code == 0
     assert "resuming" in done.stdout
     assert config.read_text() == "node_id: node-1\n"

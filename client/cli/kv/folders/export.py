@@ -10,7 +10,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import format_of
 from holdfast.client.cli.data_files.folder_document import Entry, format_document
-from holdfast.client.cli.doubtful import OnStrict, report_doubtful
+from holdfast.client.cli.doubtful import Reaction, report_doubtful
 from holdfast.client.cli.flags import mount_option
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.paths import PathUse
@@ -80,7 +80,7 @@ def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> No
                 report.app,
                 f"no secret in the folder has a current value, so an empty document replaces {file}",
                 "export to a new file to keep the previous export",
-                on_strict=OnStrict.CONFIRM,
+                Reaction.CONFIRM,
             )
         output.sync()
         output.keep()

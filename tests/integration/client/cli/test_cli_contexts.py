@@ -7,19 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.processes.command import Holdfast
 from support.processes.running import Running
 
 from holdfast.client import Client, ClientConfig, errors
-
-
-def test_question_about_strict_requests_leaves_a_piped_ca_to_the_command(running: Running) -> None:
-    reader, writer = os.pipe()
-    with open(reader), open(writer, "wb") as pipe:
-        pipe.write(running.cluster.ca_file.read_bytes())
-        pipe.close()
-        result = Holdfast(running).run(f"token create -policy=default -ttl= -ca-cert=/dev/fd/{reader}")
-    assert (result.code, "-ttl is empty" in result.err) == (0, True), result.err
 
 
 def test_context_serves_a_session_from_login_to_revocation(running: Running, tmp_path: Path) -> None:

@@ -141,20 +141,12 @@ def test_export_replaces_a_file_only_with_force(kv: Mount) -> None:
     assert stat.S_IMODE(Path("out.json").stat().st_mode) == 0o600
 
 
-def test_empty_export_over_a_file_warns(kv: Mount) -> None:
+def test_empty_export_replaces_no_file(kv: Mount) -> None:
     kv("export M/app out.json")
     assert "Warning" not in kv("export -force M/app out.json")
     kv("delete -recursive M/app")
     assert "Warning" not in kv("export -force M/app new.json")
-    assert "an empty document replaces out.json" in kv("export -force M/app out.json")
-    assert Path("out.json").read_text() == "{}\n"
-
-
-def test_empty_export_replaces_no_file_under_strict_requests(kv: Mount, monkeypatch: pytest.MonkeyPatch) -> None:
-    kv("export M/app out.json")
-    kv("delete -recursive M/app")
-    monkeypatch.setattr("holdfast.client.cli.doubtful.ask_strict_requests", lambda _app: True)
-    assert "Nothing was done" in kv("export -force M/app out.json", 1)
+    assert "an empty document replaces out.json" in kv("export -force M/app out.json", 1)
     assert json.loads(Path("out.json").read_text()) == SECRETS
 
 

@@ -8,6 +8,8 @@ import pytest
 from support.processes.command import Holdfast, run_as_vault
 from support.processes.running import Running, running_cluster
 
+from holdfast.proto.errors import InvalidArgument
+
 pytestmark = pytest.mark.slow
 
 SECRET = bytes(range(70))
@@ -26,36 +28,38 @@ def running() -> Iterator[Running]:
 
 @pytest.fixture
 def holdfast(running: Running) -> Holdfast:
-    command = Holdfast(running)
-    command("write sys/config/strict-requests enabled=false")
-    return command
+    return Holdfast(running)
 
 
 @pytest.mark.parametrize("output", ["table", "json"])
-def test_warning_names_a_split_base64_value_without_printing_it(holdfast: Holdfast, output: str) -> None:
+def test_error_names_a_split_base64_value_without_printing_it(holdfast: Holdfast, output: str) -> None:
     result = holdfast.run(f"-format={output}", *ENCRYPT)
-    assert result.code == 0
+    assert (result.code, result.out) == (1, "")
     assert "split a base64 value" in result.err
     assert LAST_LINE.rstrip("=") not in result.out + result.err
 
 
-def test_holdfast_vault_does_not_print_a_split_base64_value(running: Running, tmp_path: Path) -> None:
+def test_holdfast_vault_rejects_a_split_base64_value(running: Running, tmp_path: Path) -> None:
     environment = {
         "VAULT_ADDR": f"https://{running.cluster.addresses[0]}",
         "VAULT_CACERT": str(running.cluster.ca_file),
         "VAULT_TOKEN": running.token,
     }
     result = run_as_vault(environment, tmp_path, *ENCRYPT)
-    assert result.code == 0, result
+    assert result.code == 1, result
     assert "split a base64 value" in result.err
     assert LAST_LINE.rstrip("=") not in result.out + result.err
 
 
-def test_strict_requests_rejects_a_split_base64_value(holdfast: Holdfast) -> None:
-    holdfast("write sys/config/strict-requests enabled=true")
-    result = holdfast.run("", *ENCRYPT)
-    assert (result.code, result.out) == (1, "")
-    assert "split a base64 value" in result.err
+@pytest.mark.parametrize("size", [70, 71])
+def test_transit_rejects_the_last_line_as_a_parameter(running: Running, size: int) -> None:
+    first, last = base64.encodebytes(bytes(range(size))).decode().split()
+    name, _, padding = last.partition("=")
+    with running.client() as client:
+        assert client.logical.write("transit/encrypt/orders", {"plaintext": first, "ttl": ""}, ignore_unknown=True).data
+        with pytest.raises(InvalidArgument, match="split plaintext") as rejection:
+            client.logical.write("transit/encrypt/orders", {"plaintext": first, name: padding}, ignore_unknown=True)
+    assert name not in str(rejection.value)
 
 
 def test_error_names_a_split_base64_value_of_three_lines(holdfast: Holdfast) -> None:

@@ -1,4 +1,4 @@
-"""A path that an empty variable has widened is rejected, or causes a warning, in every command that takes one."""
+"""A path that an empty variable has widened is rejected in every command that takes one, except in a revocation."""
 
 import itertools
 import shlex
@@ -11,7 +11,6 @@ from support.processes.command import CommandResult, Holdfast, run_as_vault
 from support.processes.running import Running, running_cluster
 
 from holdfast.client import Client, errors
-from holdfast.client.cli import doubtful
 from holdfast.client.cli.app import App
 
 pytestmark = pytest.mark.slow
@@ -57,9 +56,6 @@ class Cluster:
             client.logical.write(f"sys/mounts/{mount}", {"type": "kv", "options": {"version": "2"}})
         client.kv.put("app/db", {"a": "1"}, mount=self.mount)
 
-    def set_strict(self, *, enabled: bool) -> None:
-        self.client.logical.write("sys/config/strict-requests", {"enabled": enabled})
-
     def run(self, line: str, path: str, stdin: str = '{"app/db": {"a": "2"}}') -> CommandResult:
         words = line.format(path, other="M-other").replace("M", self.mount)
         return self._holdfast.run("", *shlex.split(words), stdin=stdin)
@@ -80,15 +76,13 @@ def running() -> Iterator[Running]:
 @pytest.fixture
 def cluster(running: Running) -> Iterator[Cluster]:
     with running.client() as client:
-        prepared = Cluster(running, client)
-        prepared.set_strict(enabled=False)
-        yield prepared
+        yield Cluster(running, client)
 
 
 @pytest.mark.parametrize("line", REVOCATIONS)
-def test_revocation_rejects_an_empty_path_and_an_inner_empty_segment(cluster: Cluster, line: str) -> None:
+def test_revocation_rejects_an_empty_path(cluster: Cluster, line: str) -> None:
     token = cluster.client.logical.write("auth/token/create", {"ttl": "1h"}).auth["client_token"]
-    for path in ["''", "/", "//", "auth//token"]:
+    for path in ["''", "/", "//"]:
         assert cluster.run(line, path).code == 1, path
     assert cluster.client.logical.write("auth/token/lookup", {"token": token}).data
 
@@ -101,10 +95,9 @@ def test_lock_and_unlock_name_their_target(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("line", REVOCATIONS)
-def test_final_slashes_never_stop_a_revocation(cluster: Cluster, line: str) -> None:
-    cluster.set_strict(enabled=True)
+def test_stray_slashes_never_stop_a_revocation(cluster: Cluster, line: str) -> None:
     token = cluster.client.logical.write("auth/token/create", {"ttl": "1h"}).auth["client_token"]
-    assert cluster.run(line, "auth/token/create//").code == 0
+    assert cluster.run(line, "/auth//token/create//").code == 0
     with pytest.raises(errors.HoldfastError):
         cluster.client.logical.write("auth/token/lookup", {"token": token})
 
@@ -120,8 +113,7 @@ def test_recursive_command_rejects_an_empty_path_and_an_empty_segment(cluster: C
 
 
 @pytest.mark.parametrize("line", RECURSIVE)
-def test_strict_requests_stops_a_recursive_command_with_a_slash_at_either_end(cluster: Cluster, line: str) -> None:
-    cluster.set_strict(enabled=True)
+def test_recursive_command_rejects_a_slash_at_either_end(cluster: Cluster, line: str) -> None:
     with_mount = (
         ["-mount=M /app", "-mount=M /", "-mount=M/ app", "-mount=/M app", "-mount=/ M/app"]
         if line in RECURSIVE_KV
@@ -129,7 +121,7 @@ def test_strict_requests_stops_a_recursive_command_with_a_slash_at_either_end(cl
     )
     for path in ["M/", "M/app/", "/M", *with_mount]:
         result = cluster.run(line, path)
-        assert (result.code, WARNING in result.err, "strict_requests" in result.err) == (1, True, True), (path, result)
+        assert (result.code, WARNING in result.err) == (1, True), (path, result)
     assert cluster.read_secret() == {"a": "1"}
 
 
@@ -143,25 +135,21 @@ def test_strict_requests_stops_a_recursive_command_with_a_slash_at_either_end(cl
         ("kv delete {}", "-mount=/ M/app/db"),
         ("kv move {} {other}", "M/"),
         ("secrets disable {}", "M/"),
+        ("kv metadata delete {}", "M/app/db/"),
+        ("kv delete {}", "M/app//db"),
+        ("delete {}", "M/metadata//app/db"),
     ],
 )
-def test_doubtful_spelling_works_with_a_warning_unless_requests_are_strict(
-    cluster: Cluster, line: str, path: str
-) -> None:
-    cluster.set_strict(enabled=True)
-    assert cluster.run(line, path).code == 1
-    assert cluster.read_secret() is not None
-    cluster.set_strict(enabled=False)
+def test_doubtful_spelling_changes_nothing(cluster: Cluster, line: str, path: str) -> None:
     result = cluster.run(line, path)
-    assert (result.code, result.err.count(WARNING)) == (0, 1), result
-    assert cluster.read_secret() is None
+    assert (result.code, result.err.count(WARNING)) == (1, 1), result
+    assert cluster.read_secret() is not None
 
 
 @pytest.mark.parametrize(("answer", "is_deleted"), [("yes\n", True), ("no\n", False)])
 def test_only_a_person_confirms_a_doubtful_spelling(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, answer: str, is_deleted: bool
 ) -> None:
-    cluster.set_strict(enabled=True)
     monkeypatch.setattr(App, "interactive", True)
     result = cluster.run("kv delete -recursive -yes {}", "M/", stdin=answer)
     assert "Is this what you mean?" in result.err
@@ -175,12 +163,9 @@ def test_only_a_person_confirms_a_doubtful_spelling(
         *itertools.product(LISTS, ["M/app//", "-mount=M /app"]),
     ],
 )
-def test_read_with_an_empty_segment_warns_unless_requests_are_strict(cluster: Cluster, line: str, path: str) -> None:
+def test_read_with_an_empty_segment_is_rejected(cluster: Cluster, line: str, path: str) -> None:
     result = cluster.run(line, path)
-    assert (result.code, WARNING in result.err, WARNING in result.out) == (0, True, False), result
-    cluster.set_strict(enabled=True)
-    result = cluster.run(line, path)
-    assert (result.code, result.out) == (1, ""), result
+    assert (result.code, WARNING in result.err, result.out) == (1, True, ""), result
 
 
 @pytest.mark.parametrize(
@@ -193,18 +178,13 @@ def test_read_with_an_empty_segment_warns_unless_requests_are_strict(cluster: Cl
         ("kv move M/app/db {}", "M/old/"),
     ],
 )
-def test_unambiguous_spelling_causes_no_warning_and_no_further_request(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, line: str, path: str
-) -> None:
-    cluster.set_strict(enabled=True)
-    monkeypatch.setattr(doubtful, "ask_strict_requests", lambda _app: pytest.fail("the setting was requested"))
+def test_unambiguous_spelling_causes_no_warning(cluster: Cluster, line: str, path: str) -> None:
     result = cluster.run(line, path)
     assert (result.code, WARNING in result.err) == (0, False), result
 
 
 @pytest.mark.parametrize("line", REVOCATIONS)
 def test_revocation_with_a_final_slash_is_never_rejected(cluster: Cluster, line: str) -> None:
-    cluster.set_strict(enabled=True)
     logical = cluster.client.logical
     logical.write(f"sys/auth/{cluster.mount}", {"type": "userpass"})
     logical.write(f"auth/{cluster.mount}/users/amy", {"password": "a long password"})
@@ -216,7 +196,6 @@ def test_revocation_with_a_final_slash_is_never_rejected(cluster: Cluster, line:
 
 
 def test_vault_command_ignores_empty_segments(cluster: Cluster, tmp_path: Path) -> None:
-    cluster.set_strict(enabled=True)
     running = cluster.running
     environment = {
         "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",

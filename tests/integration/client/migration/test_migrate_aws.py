@@ -94,7 +94,7 @@ def test_the_aws_api_serves_the_same_names_versions_labels_and_values(
         for number, value in enumerate(values):
             field = "SecretBinary" if isinstance(value, bytes) else "SecretString"
             aws.put_secret_value(SecretId=name, VersionStages=["AWSCURRENT", f"label-{number % 3}"], **{field: value})
-    key = holdfast.json("write -force auth/token/access-key")["data"]
+    key = holdfast.json("write auth/token/access-key policies=root")["data"]
     cluster = running.cluster
     target = boto3.client(
         "secretsmanager",

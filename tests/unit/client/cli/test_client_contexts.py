@@ -363,11 +363,6 @@ def test_names_complete(store: ContextStore, tmp_path: Path, line: str, names: l
     assert [item.value for item in completions(read_typed(line), cli, App(environment={}, home=tmp_path))] == names
 
 
-@pytest.fixture
-def strict(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.client.cli.doubtful.ask_strict_requests", lambda _app: True)
-
-
 DOUBTFUL_TARGETS = [
     ("", {"HOLDFAST_CONTEXT": "prod", "VAULT_ADDR": FOREIGN}, "VAULT_ADDR names another cluster"),
     ("-context=prod", {"HOLDFAST_ADDR": "unix:///other"}, "HOLDFAST_ADDR names another cluster"),
@@ -381,34 +376,26 @@ DOUBTFUL_TARGETS = [
 
 @pytest.mark.usefixtures("store")
 @pytest.mark.parametrize(("flag", "environment", "problem"), DOUBTFUL_TARGETS)
-def test_doubtful_target_is_named_in_a_warning(
-    prod: Shell, monkeypatch: pytest.MonkeyPatch, flag: str, environment: dict[str, str], problem: str
-) -> None:
-    monkeypatch.setattr("holdfast.client.cli.doubtful.ask_strict_requests", lambda _app: False)
-    outcome = prod(f"kv put {flag} secret/a x=1", **environment)
-    assert outcome.code == 0
-    assert re.match(f"Warning: {problem}.* the context prod, root namespace", outcome.err)
-
-
-@pytest.mark.usefixtures("strict", "store")
-@pytest.mark.parametrize(("flag", "environment", "problem"), DOUBTFUL_TARGETS)
-def test_doubtful_target_stops_only_a_change_under_strict_requests(
-    prod: Shell, flag: str, environment: dict[str, str], problem: str
-) -> None:
+def test_doubtful_target_stops_only_a_change(prod: Shell, flag: str, environment: dict[str, str], problem: str) -> None:
     assert prod("kv put secret/a x=1").code == 0
     stopped = prod(f"kv put {flag} secret/a x=2", **environment)
-    assert (stopped.code, problem in stopped.err) == (1, True)
+    assert stopped.code == 1
+    assert re.search(f"{problem}.* the context prod, root namespace", stopped.err)
     assert prod(f"kv get {flag} -field=x secret/a", **environment)[:2] == (0, "1")
     for line in ("migrate deactivate", "write sys/leases/revoke-prefix/a b=c", "lease revoke a/b", "operator seal"):
-        assert "strict_requests" not in prod(f"{line} {flag}", **environment).err
-    for line in (f"login {flag} {TOKEN}", f"token renew {flag}"):
+        assert "Nothing was done" not in prod(f"{line} {flag}", **environment).err
+    for line in (
+        f"login {flag} {TOKEN}",
+        f"token renew {flag}",
+        f"lease renew {flag} a/b",
+        f"write {flag} auth/a/login b=c",
+    ):
         warned = prod(line, **environment).err
-        assert (problem in warned, "strict_requests" in warned) == (True, False)
+        assert (problem in warned, "Nothing was done" in warned) == (True, False)
     for path in ("kv/metadata/revoke", "kv/metadata/sys/seal"):
-        assert "strict_requests" in prod(f"delete {flag} {path}", **environment).err
+        assert "Nothing was done" in prod(f"delete {flag} {path}", **environment).err
 
 
-@pytest.mark.usefixtures("strict")
 def test_ignored_context_of_the_same_cluster_is_doubtful_only_for_its_namespace(prod: Shell, node: FakeNode) -> None:
     prod(f"context set twin -address={node.address}")
     assert prod("kv put -context=prod secret/a x=1", HOLDFAST_CONTEXT="twin")[::2] == (0, "")
@@ -416,7 +403,6 @@ def test_ignored_context_of_the_same_cluster_is_doubtful_only_for_its_namespace(
     assert "names another namespace" in prod("kv put -context=prod secret/a x=1", HOLDFAST_CONTEXT="twin").err
 
 
-@pytest.mark.usefixtures("strict")
 @pytest.mark.parametrize("namespace", ["team/", "/team", "/", "team//web", "team/ "])
 @pytest.mark.parametrize("source", ["-namespace", "HOLDFAST_NAMESPACE", "VAULT_NAMESPACE"])
 def test_namespace_with_a_stray_slash_stops_only_a_change(
@@ -469,7 +455,6 @@ def test_run_passes_its_namespace_with_its_context(
         assert configure("kv get", tmp_path, {}, passed_on(inner_flag, **inherited)[0]).namespace == namespace
 
 
-@pytest.mark.usefixtures("strict")
 @pytest.mark.parametrize(
     ("flags", "variables", "code"),
     [
@@ -483,7 +468,7 @@ def test_program_of_run_is_stopped_only_if_the_target_of_run_was_doubtful(
     prod: Shell, passed_on: Callable, flags: str, variables: dict[str, str], code: int
 ) -> None:
     outcome = prod("kv put secret/a x=2", **passed_on(flags, **variables)[0])
-    assert (outcome.code, "strict_requests" in outcome.err) == (code, bool(code))
+    assert (outcome.code, "Nothing was done" in outcome.err) == (code, bool(code))
 
 
 @pytest.mark.parametrize("name", ["HOLDFAST_ADDR", "VAULT_ADDR", "BAO_ADDR", "HOLDFAST_CONTEXT"])
@@ -492,7 +477,6 @@ def test_run_names_the_variable_that_its_program_follows(passed_on: Callable, na
     assert "program's own" not in passed_on("", HOLDFAST_CONTEXT="prod", VAULT_ADDR=FOREIGN)[1]
 
 
-@pytest.mark.usefixtures("strict")
 def test_variables_that_agree_or_are_overridden_by_their_flag_get_no_warning(prod: Shell, node: FakeNode) -> None:
     for flags, environment in [
         ("", {"VAULT_ADDR": f"https://{node.address}/", "VAULT_TOKEN": "other", "VAULT_NAMESPACE": "root"}),

@@ -103,7 +103,7 @@ def test_removal_at_a_secondary_reaches_the_primary_and_replicated_creations() -
         administrator = await follow(paris, london)
         users = [await log_in(site) for site in (london, paris)]
         await users[1].write("auth/people/role/bob/secret-id")
-        await users[1].write("auth/token/access-key", no_parent=True, all_regions=True)
+        await users[1].write("auth/token/access-key", policies=["default"], no_parent=True, all_regions=True)
         await users[1].write("auth/token/create-orphan")
         ann = await start(administrator, revoke_created=True)
         statuses = [await reach(site, ann, "complete") for site in (administrator, london)]

@@ -279,7 +279,7 @@ class Creations:
         self._nested = await node.token_by(
             "auth/token/create", {"policies": ["default"]}, token=token, namespace="team"
         )
-        keys = [{"no_parent": True, "all_regions": everywhere} for everywhere in (False, True)]
+        keys = [{"policies": ["default"], "no_parent": True, "all_regions": everywhere} for everywhere in (False, True)]
         self._keys = [await node.ask("update", "auth/token/access-key", key, token=token) for key in keys]
         self._secret_ids = [await node.ask("update", f"{ROLE}/secret-id", token=one) for one in (token, self._orphan)]
         await node.ask("update", f"secret/data/{self._name}", {"data": {"password": "p"}})

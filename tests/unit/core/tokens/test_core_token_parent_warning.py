@@ -40,11 +40,12 @@ async def is_warned(node: CoreNode, route: str, data: dict[str, Any], **caller: 
 )
 async def test_warning_depends_on_the_parent(route: str, data: dict[str, Any], expected: bool) -> None:
     node, login = await node_with_login()
+    data = {"policies": ["admin"], **data}
     assert await is_warned(node, route, data, token=login) is expected
-    assert not await is_warned(node, route, {"policies": ["admin"], **data}), "the root token does not expire"
+    assert not await is_warned(node, route, data), "the root token does not expire"
 
 
 async def test_earlier_expiry_of_a_grandparent_is_reported() -> None:
     node, login = await node_with_login()
     child = await node.token_by("auth/token/create", {"ttl": "100h"}, token=login)
-    assert await is_warned(node, "access-key", {"ttl": "8h"}, token=child)
+    assert await is_warned(node, "access-key", {"policies": ["admin"], "ttl": "8h"}, token=child)

@@ -52,7 +52,6 @@ class Account:
     async def create(self) -> Self:
         self.node = node = await CoreNode(engines=[TransitEngine()]).bootstrap()
         node.time = time.time()  # requests are signed with the real clock
-        await node.ask("update", "sys/config/strict-requests", {"enabled": True})
         await node.ask("update", "sys/mounts/transit", {"type": "transit"})
         await node.ask("update", "transit/keys/shop")
         await node.ask("update", "secret/rotators/default", {"type": "password"})
@@ -163,22 +162,13 @@ async def test_empty_element_drops_no_denial(form: str) -> None:
 
 
 @pytest.mark.parametrize("key", SERVICE.shape_for("FilterNameStringType").enum)
-async def test_strict_requests_rejects_an_empty_filter_value_unless_it_selects_nothing(key: str) -> None:
+async def test_empty_filter_value_is_rejected_unless_it_selects_nothing(key: str) -> None:
     account = await Account().create()
     for values in ([""], [" "], ["!"], ["unknown", ""]):
         for operation, results in (("ListSecrets", "SecretList"), ("BatchGetSecretValue", "SecretValues")):
             response = await account.call(operation, {"Filters": [{"Key": key, "Values": values}]})
             if "!" in values or ("" in values and key not in ("all", "description")):
                 assert response.status == 400
-                assert "strict_requests" in json.dumps(response.body)
+                assert "a filter has an empty value" in json.dumps(response.body)
             else:
                 assert response.body[results] == []
-
-
-async def test_empty_filter_value_otherwise_works_with_a_warning() -> None:
-    account = await Account().create()
-    await account.node.ask("update", "sys/config/strict-requests", {"enabled": False})
-    response = await account.ok("BatchGetSecretValue", Filters=[{"Key": "name", "Values": [""]}])
-    assert len(response.body["SecretValues"]) == len(SECRETS)
-    assert "a filter has an empty value" in response.headers["x-holdfast-warning"]
-    assert "x-holdfast-warning" not in (await account.ok("ListSecrets", **NARROW["ListSecrets"])).headers

@@ -114,7 +114,7 @@ async def test_key_needs_sudo() -> None:
     await node.ask("update", "sys/policies/acl/keys", {"policy": 'path "auth/token/*" { capabilities = ["update"] }'})
     token = await node.token_by("auth/token/create", {"policies": ["keys"]})
     with pytest.raises(PermissionDenied, match="sudo"):
-        await node.ask("update", PATH, {"all_regions": True}, token=token)
+        await node.ask("update", PATH, {"policies": ["default"], "all_regions": True}, token=token)
 
 
 @virtual

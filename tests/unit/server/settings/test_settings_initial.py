@@ -11,16 +11,15 @@ from holdfast.server.config_file import load
 from holdfast.server.settings.initial import FILE, record_and_find_ignored
 
 
-@pytest.mark.parametrize("is_added", [False, True])
-def test_setting_that_the_previous_release_lacked_is_reported_only_if_it_is_on(tmp_path: Path, is_added: bool) -> None:
-    config = load(LocalCluster.create(tmp_path, 1).nodes[0].config_file)
-    config = msgspec.structs.replace(config, data_dir=str(tmp_path))
+@pytest.mark.parametrize("value", ["true", "false"])
+def test_file_with_the_strict_requests_of_0_9_0_loads_and_reports_nothing(tmp_path: Path, value: str) -> None:
+    file = LocalCluster.create(tmp_path, 1).nodes[0].config_file
+    file.write_text(f"{file.read_text()}strict_requests: {value}\n")
+    config = msgspec.structs.replace(load(file), data_dir=str(tmp_path))
     record_and_find_ignored(config, initialized=False, members=[])
     recorded = json.loads((tmp_path / FILE).read_text())
-    del recorded["strict_requests"]
-    (tmp_path / FILE).write_text(json.dumps(recorded))
-    config = msgspec.structs.replace(config, strict_requests=is_added)
-    assert record_and_find_ignored(config, initialized=True, members=[]) == (["strict_requests"] if is_added else [])
+    (tmp_path / FILE).write_text(json.dumps(recorded | {"strict_requests": "a digest"}))
+    assert record_and_find_ignored(config, initialized=True, members=[]) == []
 
 
 @pytest.mark.parametrize("name", ["vault_mode", "strict_rules"])

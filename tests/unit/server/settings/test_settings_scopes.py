@@ -75,7 +75,6 @@ max_lease_ttl: 1h
 default_lease_ttl: 10m
 vault_mode: true
 strict_rules: true
-strict_requests: true
 outbound_proxy: {url: "http://user:CREDENTIAL@proxy.test:3128"}
 plugins: ["module:attribute"]
 plugin_directory: /plugins

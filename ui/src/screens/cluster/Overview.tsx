@@ -259,7 +259,6 @@ function Members({ node }: { node: NodeStatus }) {
             ["Raft role", capitalize(node.role)],
             ["Replication role", replicationRoleOf(node)],
             ["Vault mode", view?.service && (view.service.vault_mode ? "On" : "Off")],
-            ["Strict requests", view?.service && (view.service.strict_requests ? "On" : "Off")],
             ["Unseal keys", node.initialized ? `${node.t} of ${formatCount(node.n, "share")}` : undefined],
             ["Unseal progress", node.sealed && node.initialized ? `${node.progress} of ${node.t}` : undefined],
             [

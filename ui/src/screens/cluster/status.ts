@@ -59,7 +59,6 @@ interface ServiceStatus {
   next_step: string;
   failure_tolerance: number | null;
   vault_mode: boolean;
-  strict_requests: boolean;
 }
 
 /** What the leader reports. A part is missing if the token may not read it. */

@@ -63,7 +63,7 @@ export function Leases() {
         .join(""),
     },
   }));
-  const revocationPath = `sys/leases/revoke-prefix/${prefix.replace(/\/$/, "")}`; // strict_requests rejects the slash
+  const revocationPath = `sys/leases/revoke-prefix/${prefix.replace(/\/$/, "")}`;
   const revokeAll = async () => {
     announceSaved(`Revoked the leases under ${prefix}`, await save(revocationPath, {}));
     pages.reload();
