@@ -1,7 +1,6 @@
 """`holdfast read|write|patch|list|delete`: generic operations on API paths."""
 
 import sys
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -152,7 +151,6 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
 
 def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "", vault: str = "") -> None:
     """Print an engine's response. `done` is the message for a response without data, and `vault` is Vault's."""
-    response = replace(response, warnings=tuple(map(app.redact, response.warnings)))
     if app.follows(Difference.OUTPUT):
         from holdfast.client.cli.vault.output import show_secret
 
