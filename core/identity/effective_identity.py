@@ -17,8 +17,8 @@ from holdfast.core.identity.provisional import provisional_prefix
 from holdfast.core.identity_templates import AliasFacts, EntityPolicies, GroupFacts, Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
+from holdfast.core.token_origins import Ceiling
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry
-from holdfast.core.tokens.entries import Ceiling
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.shared_values import SharedValues
 from holdfast.storage.transaction import Transaction

@@ -11,8 +11,8 @@ import msgspec
 from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE, find_mount_table
+from holdfast.core.token_origins import LoginAlias
 from holdfast.core.tokens import TokenEntry, store
-from holdfast.core.tokens.entries import LoginAlias
 from holdfast.storage.transaction import Transaction
 
 _HAVE_SEPARATE_ALIAS_METADATA = frozenset(("aws", "ldap", BINARY_TYPE))
@@ -26,14 +26,12 @@ async def find_login_alias(
 
     identity: the token's entity.
     """
-    if not entry.orphan:
-        oldest = (entry, *await store.load_ancestors(txn.view(store.tokens_prefix(scope)), entry))[-1]
-        if oldest.entity_id != entry.entity_id:  # a token role's entity_alias chose the entity
-            return None
-        entry = oldest
     if entry.login_alias is not msgspec.UNSET:
-        return entry.login_alias.with_default(entry.metadata)
-    return await _infer_login_alias(txn, scope, entry, identity) if entry.mount else None
+        return entry.inherited_login_alias or None
+    oldest = (entry, *await store.load_ancestors(txn.view(store.tokens_prefix(scope)), entry))[-1]
+    if not oldest.mount or oldest.entity_id != entry.entity_id:  # a token role's entity_alias chose the entity
+        return None
+    return await _infer_login_alias(txn, scope, oldest, identity)
 
 
 async def _infer_login_alias(

@@ -14,10 +14,11 @@ from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
 from holdfast.core.policy_names import DEFAULT_POLICY
+from holdfast.core.token_origins import LoginAlias
 from holdfast.core.tokens import store, tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import auth_of
-from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, LoginAlias, TokenEntry, smaller
+from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction

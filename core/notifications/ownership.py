@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.notifications.filters import selects_type
@@ -65,7 +66,9 @@ def check_owners_rights(ctx: HandlerContext, owner: Requester) -> None:
     """A filter selects among what the owner sees, and both the receiver and the count of messages show the result."""
     caller = requester_of(ctx)
     is_same_identity = (caller.namespace_uuid, caller.entity_id) == (owner.namespace_uuid, owner.entity_id)
-    if ROOT_POLICY not in caller.policies and not (is_same_identity and set(caller.policies) == set(owner.policies)):
+    is_same_login = owner.login_alias in (caller.login_alias, UNSET)
+    has_same_rights = set(caller.policies) == set(owner.policies) and caller.ceilings in (owner.ceilings, UNSET)
+    if ROOT_POLICY not in caller.policies and not (is_same_identity and is_same_login and has_same_rights):
         raise PermissionDenied(
             "permission denied: types and paths select among what the owner may see, and the token's entity or policies"
             " are not the owner's. To become the owner, send url with the change"

@@ -64,5 +64,7 @@ class ScheduledRequests:
             created=self.admission.runtime.now(),
             entity_id=requester.entity_id,
             display_name=requester.display_name,
+            ceilings=requester.ceilings,
+            login_alias=requester.login_alias,
         )
         return AuthenticatedToken("", entry, home)

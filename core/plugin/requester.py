@@ -1,6 +1,9 @@
 """The caller who scheduled some work, stored so that a periodic task can act with no more than that caller's rights."""
 
+import msgspec
+
 from holdfast.core.plugin.internal.context import HandlerContext
+from holdfast.core.token_origins import Ceiling, LoginAlias
 from holdfast.storage.redacted import Redacted
 
 
@@ -16,6 +19,8 @@ class Requester(Redacted, frozen=True, kw_only=True):
     remote_address: str
     accessor: str
     display_name: str
+    ceilings: tuple[Ceiling, ...] | msgspec.UnsetType = msgspec.UNSET
+    login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
 
 
 def requester_of(ctx: HandlerContext) -> Requester:
@@ -29,4 +34,6 @@ def requester_of(ctx: HandlerContext) -> Requester:
         remote_address=ctx.remote_address,
         accessor=caller.accessor,
         display_name=caller.display_name,
+        ceilings=msgspec.UNSET if caller.token is None else caller.token.ceilings,
+        login_alias=msgspec.UNSET if caller.token is None else caller.token.inherited_login_alias,
     )

@@ -1,6 +1,7 @@
 """The built-in mounts: `sys/`, `sys/tools/`, `cubbyhole/`, `auth/token/` and `identity/`."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from holdfast.core.binary.imports import storage_import_mount
 from holdfast.core.client_count.engine import client_count_mounts
@@ -14,6 +15,8 @@ from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.plugin import Engine, PathSpec
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
+from holdfast.core.policy.narrowing import find_restricting_policy
+from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.sys.mounts import MountsEngine
 from holdfast.core.sys.reload import reload_mount
 from holdfast.core.tokens import tokens_prefix
@@ -46,11 +49,12 @@ def system_mounts(
 ) -> Sequence[SystemMount]:
     """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
     mounts = MountsEngine(engines, methods, unmounter, grants)
+    tokens = TokenEngine(batch, methods, partial(find_restricting_policy, StoredPolicies()))
     return [
         SystemMount("sys/", mounts, Scope.shared),
         SystemMount("sys/import/mount/", Paths("import-mount", "Imports mounts.", mounts.import_paths()), Scope.shared),
         SystemMount("cubbyhole/", UnwrappingCubbyhole(), cubbyhole_prefix),
-        SystemMount("auth/token/", TokenEngine(batch, methods), tokens_prefix),
+        SystemMount("auth/token/", tokens, tokens_prefix),
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch, api_addresses), Scope.shared),
         *feature_mounts(),

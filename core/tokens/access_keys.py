@@ -16,6 +16,7 @@ from holdfast.core.plugin import Boolean, HandlerContext, Response, StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.tokens import global_store, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
+from holdfast.core.tokens.ceilings import FindRestricting
 from holdfast.core.tokens.creation import create_token
 from holdfast.core.tokens.grants import AccessKeyRules
 from holdfast.core.tokens.store import tokens_prefix
@@ -65,11 +66,13 @@ class Signer(Redacted, frozen=True, kw_only=True):
     period_s: int = 0
 
 
-async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: BatchTokens) -> Response:
+async def create_access_key(
+    ctx: HandlerContext, tree: StorageView, *, batch: BatchTokens, find_restricting: FindRestricting
+) -> Response:
     """Create a token like `create_token`, but return an access key for it instead of the token."""
     if ctx.data["id"]:
         raise InvalidArgument("id cannot be set for an access key: its token is always generated", field="id")
-    created = await create_token(ctx, tree, batch=batch, rules=AccessKeyRules)
+    created = await create_token(ctx, tree, batch=batch, find_restricting=find_restricting, rules=AccessKeyRules)
     assert created.auth is not None
     if not created.auth["accessor"]:
         raise InvalidArgument(

@@ -24,7 +24,8 @@ from holdfast.common.unpadded_base64 import decode_unpadded, encode_unpadded
 from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
-from holdfast.core.tokens.entries import Ceiling, LoginAlias, TokenEntry
+from holdfast.core.token_origins import Ceiling, LoginAlias
+from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import AuthenticatedToken, effective_expiration
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unavailable
 from holdfast.storage.barrier import Barrier

@@ -30,6 +30,7 @@ from holdfast.core.plugin.internal.creations import Creators, creators_of
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import global_store, roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
+from holdfast.core.tokens.ceilings import FindRestricting, inherit_ceilings
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
 from holdfast.core.tokens.grants import Grant, GrantRules, VaultGrantRules
 from holdfast.core.tokens.roles import TokenRole
@@ -84,6 +85,7 @@ async def create_token(
     tree: StorageView,
     *,
     batch: BatchTokens,
+    find_restricting: FindRestricting,
     orphan: bool = False,
     rules: type[GrantRules] | None = None,
 ) -> Response:
@@ -125,6 +127,10 @@ async def create_token(
     warnings += _early_end_warnings(ctx, entry, ancestors)
     if ctx.data["entity_alias"]:
         entry = msgspec.structs.replace(entry, entity_id=await _entity_of_alias(ctx, tree, role))
+    elif entry.entity_id:
+        entry = msgspec.structs.replace(entry, login_alias=parent.entry.inherited_login_alias)
+    if grant.is_delegated:
+        entry = await inherit_ceilings(ctx, tree, entry, find_restricting)
     identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
     if entry.type == TokenType.BATCH:
         token = batch.seal(entry, ctx.scope)

@@ -7,19 +7,12 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.fairness.queue import Tenant
-from holdfast.core.identity import identity_prefix, refresh_groups
-from holdfast.core.logins.token_issue import bounds, initial_ttl
-from holdfast.core.mounts.built_in import with_token_tuning
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import Mount, find_mount_table
-from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import (
     Duration,
     Engine,
     Field,
     HandlerContext,
-    Login,
     Operation,
     OperationSpec,
     PathSpec,
@@ -30,27 +23,26 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull
-from holdfast.core.plugin.forms import After, common, without_host_prefix
+from holdfast.core.plugin.forms import After, without_host_prefix
 from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, hooks_by_type
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
-from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import global_store, store, token_scope
 from holdfast.core.tokens.access_keys import ALL_REGIONS, create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
+from holdfast.core.tokens.ceilings import FindRestricting
 from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
 from holdfast.core.tokens.imports import import_paths
 from holdfast.core.tokens.presentation import PRESENTATION
+from holdfast.core.tokens.renewal import Renewal
 from holdfast.core.tokens.resolution import TokenName
-from holdfast.core.tokens.roles import apply_role_limits, diagnose_roles, role_paths
+from holdfast.core.tokens.roles import diagnose_roles, role_paths
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unauthenticated
 from holdfast.storage.transaction import Transaction
-
-# Renewing a login token checks with the auth method that its holder could still log in.
 
 _EFFECTS = (
     Effect("token.create", "update create", (*vault_routes("update create-orphan"), Via("update access-key"))),
@@ -60,79 +52,6 @@ _EFFECTS = (
     Effect("token.renew", "update renew", vault_routes("update renew-accessor")),
     Effect("token.revoke", "update revoke", vault_routes("update revoke-accessor", "update revoke-orphan")),
 )
-
-
-_VAULT_IGNORES_POLICY_CHANGES = frozenset(("approle", "aws", "azure", "jwt", "kubernetes", "oidc"))
-"""The auth methods whose tokens Vault renews, with their original policies, after the role's policies have changed."""
-
-
-async def apply_auth_method_limits(
-    ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Hooks]
-) -> TokenEntry:
-    """Return a token entry with the limits that currently apply to its renewal.
-
-    A login token gets the limits of its auth method and the `ttl_s` of a new login, and its entity's external groups
-    are refreshed; it is unchanged if the method has no renewal hook. Other tokens get the token auth method's limit.
-    All reads become preconditions.
-
-    Raises FailedPrecondition if the method no longer accepts the holder or now grants different policies. In Vault mode
-    only some methods compare policies, and the token keeps its CIDRs and its explicit maximum TTL.
-    """
-    current, system_s = await _current_login(ctx, tree, scope, entry, methods), ctx.longest_ttl_s
-    if current is None:
-        if entry.mount:
-            return entry
-        tuned = await with_token_tuning(ctx, tree.view(scope.shared()))
-        return msgspec.structs.replace(entry, max_ttl_s=tuned.longest_ttl_s)
-    login, mount = current
-    if mount.plugin is not None:  # it may have replaced its internal data, such as a refresh token
-        entry = msgspec.structs.replace(entry, renewal_data=login.known)
-    default = () if login.no_default_policy else (DEFAULT_POLICY,)
-    changed = {*login.policies, *default}.symmetric_difference(entry.policies)
-    if ctx.vault_mode:
-        changed = set() if mount.type in _VAULT_IGNORES_POLICY_CHANGES else changed - {DEFAULT_POLICY}
-    if changed:
-        raise FailedPrecondition("the policies for this login have changed since the token was issued: log in again")
-    facts = ctx.caller.facts if ctx.caller.entity_id == entry.entity_id else None
-    may_have_groups = facts is None or facts.groups
-    if entry.entity_id and (login.groups or may_have_groups):
-        await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
-    unlimited = msgspec.structs.replace(login, explicit_max_ttl_s=0)  # the token has its own
-    ttl_s, _ = initial_ttl(unlimited, mount, system_s, ctx.token_ttl_s)
-    entry = msgspec.structs.replace(entry, ttl_s=ttl_s, **bounds(login, mount, system_s))
-    if ctx.vault_mode:
-        return entry
-    networks = common(entry.bound_cidrs, login.bound_cidrs)
-    if networks is None:
-        raise FailedPrecondition("the login is now bound to CIDRs that do not overlap the token's: log in again")
-    return msgspec.structs.replace(
-        entry,
-        bound_cidrs=networks,
-        explicit_max_ttl_s=smaller(entry.explicit_max_ttl_s, login.explicit_max_ttl_s),
-    )
-
-
-async def _current_login(
-    ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Hooks]
-) -> tuple[Login, Mount] | None:
-    table = await find_mount_table(tree, scope) if entry.mount else None
-    mount = None if table is None else table.by_uuid.get(entry.mount)
-    if table is None or mount is None:
-        return None
-    hooks = methods.get(mount.type, NO_HOOKS)
-    metadata = {**entry.metadata, **entry.renewal_data}
-    if mount.plugin is not None:
-        login = None if hooks.renew_login is None else await hooks.renew_login(ctx, entry)
-    elif hooks.login_of_holder is not None:
-        with calling_for(mount.uuid, Tenant(scope.path, table.path_by_uuid[mount.uuid])):
-            login = await hooks.login_of_holder(ctx, metadata, tree.view(mount.records(scope)))
-    elif hooks.login_now is not None:
-        login = await hooks.login_now(metadata, tree.view(mount.records(scope)))
-    else:
-        return None
-    if login is None:
-        raise FailedPrecondition("the auth method no longer accepts the holder of this token: log in again")
-    return login, mount
 
 
 _TOKEN: Mapping[str, Field] = {
@@ -154,9 +73,10 @@ class TokenEngine:
     presentation = PRESENTATION
     sole_routes = ("accessors", "lookup-self", "renew-self", "revoke-self", "roles", "roles/{role}", "tidy")
 
-    def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine] | None = None) -> None:
+    def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine], find_restricting: FindRestricting) -> None:
         self._batch = batch
-        self._methods = hooks_by_type(methods or {})
+        self._methods = hooks_by_type(methods)
+        self._find_restricting = find_restricting
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report invalid token roles."""
@@ -164,20 +84,20 @@ class TokenEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         create = OperationSpec(
-            functools.partial(create_token, batch=self._batch),
+            functools.partial(create_token, batch=self._batch, find_restricting=self._find_restricting),
             "Create a token.",
             CREATE_FIELDS,
             serialize=False,
             presentation=UNCONFIRMED,
         )
         create_orphan = OperationSpec(
-            functools.partial(create_token, batch=self._batch, orphan=True),
+            functools.partial(create_token, batch=self._batch, find_restricting=self._find_restricting, orphan=True),
             "Create an orphan token.",
             CREATE_FIELDS,
             serialize=False,
         )
         create_key = OperationSpec(
-            functools.partial(create_access_key, batch=self._batch),
+            functools.partial(create_access_key, batch=self._batch, find_restricting=self._find_restricting),
             "Create a token with an access key, for clients that sign requests with AWS Signature Version 4.",
             CREATE_FIELDS,
             serialize=False,
@@ -319,12 +239,7 @@ class TokenEngine:
         self, ctx: HandlerContext, tree: StorageView, scope: Scope, token: AuthenticatedToken
     ) -> AuthenticatedToken:
         assert isinstance(tree, Transaction)
-        if not token.entry.renewable:
-            raise FailedPrecondition("the token is not renewable: log in again, or create a renewable token")
-        entry = await apply_role_limits(tree.view(store.tokens_prefix(scope)), token.entry)
-        entry = await apply_auth_method_limits(ctx, tree, scope, entry, self._methods)
-        if entry.longest_s(ctx.now) <= 0:
-            raise FailedPrecondition("the token has reached its maximum TTL: log in again")
+        entry = await Renewal(ctx, tree, scope, self._methods, self._find_restricting).restrict(token.entry)
         return AuthenticatedToken(token.hash, entry, token.scope)
 
     async def _lookup(self, ctx: HandlerContext, tree: StorageView) -> Response:

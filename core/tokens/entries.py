@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
+from holdfast.core.token_origins import Ceiling, LoginAlias
 from holdfast.storage.decoding import FORMAT, decode_record
 
 ROOT_POLICY = "root"
@@ -13,29 +14,6 @@ DEFAULT_TTL_S = LONGEST_TTL_S
 """The TTL of a token for which nothing else sets one."""
 
 _CREATION_PATHS = ("auth/token/create", "auth/token/access-key")
-
-
-class LoginAlias(msgspec.Struct, frozen=True, array_like=True):
-    """The entity alias of a login, as that login described it (`identity/login_metadata.py`)."""
-
-    accessor: str
-    """The accessor of the auth method."""
-    metadata: dict[str, str] | None = None
-    """None in a login token whose own metadata is the same."""
-
-    def with_default(self, metadata: dict[str, str]) -> LoginAlias:
-        """Return the alias with its metadata spelled out. metadata: that of the login's token."""
-        return LoginAlias(self.accessor, metadata) if self.metadata is None else self
-
-
-class Ceiling(msgspec.Struct, frozen=True, array_like=True):
-    """The access of a token's creator, which the token cannot exceed (`ceilings.py`)."""
-
-    policies: tuple[str, ...]
-    entity_id: str = ""
-    """The creator's entity if the token lacks it. It only fills templates: its policies are among `policies`."""
-    login_alias: LoginAlias | None = None
-    """The creator's login, if `entity_id` is set."""
 
 
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -90,7 +68,14 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     ceilings: tuple[Ceiling, ...] | msgspec.UnsetType = msgspec.UNSET
     """One for each creator in its descent that had a policy or an entity that it did not pass on."""
     login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
-    """Set in a token that has an entity and no parent. A child uses that of its oldest ancestor."""
+    """The login from which it has its entity."""
+
+    @property
+    def inherited_login_alias(self) -> LoginAlias | msgspec.UnsetType:
+        """`login_alias` in a form that does not refer to this token's metadata."""
+        if self.login_alias is not msgspec.UNSET and self.login_alias.metadata is None:
+            return LoginAlias(self.login_alias.accessor, self.metadata)
+        return self.login_alias
 
     @property
     def has_unknown_creator(self) -> bool:

@@ -28,6 +28,8 @@ class Grant:
     num_uses: int
     display_name: str
     warnings: tuple[str, ...]
+    is_delegated: bool
+    """Its access comes only from its creator, and not from `sudo` or a token role. It must not exceed the creator's."""
 
 
 class GrantRules:
@@ -52,6 +54,8 @@ class GrantRules:
         period_s = self._period_s(limits)
         explicit_s = smaller(data["explicit_max_ttl"], limits.token_explicit_max_ttl)
         ttl_s = self._ttl_s(period_s, explicit_s, root=ROOT_POLICY in policies)
+        if type_ is TokenType.BATCH:  # it is never renewed, so its TTL alone can enforce the role's time limits
+            ttl_s = self._cap(ttl_s, smaller(self._role.token_period, self._role.token_explicit_max_ttl) or ttl_s)
         if self._parent.ttl_s and not ttl_s:
             raise InvalidArgument(
                 "an expiring token cannot create a non-expiring root token: specify a ttl", field="ttl"
@@ -64,9 +68,10 @@ class GrantRules:
             ttl_s=ttl_s,
             period_s=period_s,
             explicit_max_ttl_s=explicit_s,
-            num_uses=smaller(data["num_uses"], limits.token_num_uses),
+            num_uses=smaller(data["num_uses"], self._role.token_num_uses),
             display_name=self._display_name(),
             warnings=tuple(self._warnings),
+            is_delegated=not (self._ctx.caller.sudo or self._role.decides or data["entity_alias"]),
         )
         if type_ is TokenType.BATCH:
             _check_batch(grant)
@@ -89,7 +94,7 @@ class GrantRules:
         return requested
 
     def _role_limits(self, _type: TokenType, /) -> TokenRole:
-        """Return the role whose period, explicit maximum TTL and use limit apply."""
+        """Return the role whose period and explicit maximum TTL are stored in the token."""
         return self._role
 
     def _period_s(self, limits: TokenRole) -> int:
@@ -210,8 +215,9 @@ class VaultGrantRules(GrantRules):
         return self._role.orphan
 
     def _bound_cidrs(self, *, orphan: bool) -> tuple[str, ...]:
-        """Only a child without a role inherits its parent's CIDRs."""
-        return self._role.token_bound_cidrs if self._has_role or orphan else self._parent.bound_cidrs
+        """A token role, and `sudo` for an orphan, free a token from its creator's CIDRs."""
+        is_free = self._has_role or (orphan and self._ctx.caller.sudo)
+        return self._role.token_bound_cidrs if is_free else self._parent.bound_cidrs
 
     def _type(self) -> TokenType:
         """A role's forced type overrides the requested one."""
@@ -219,16 +225,8 @@ class VaultGrantRules(GrantRules):
         return preferred if forced else super()._type()
 
     def _role_limits(self, type_: TokenType, /) -> TokenRole:
-        """A role's limits neither apply to a batch token nor prevent one."""
-        role = self._role
-        if type_ is not TokenType.BATCH:
-            return role
-        if role.token_period or role.token_explicit_max_ttl or role.token_num_uses:
-            self._warnings.append(
-                "the token role's period, explicit maximum TTL and use limit do not apply to a batch token:"
-                " set token_type=service in the role to enforce them"
-            )
-        return _NO_ROLE
+        """A role's period and explicit maximum TTL do not prevent a batch token. They only cap its TTL."""
+        return _NO_ROLE if type_ is TokenType.BATCH else self._role
 
     def _period_s(self, limits: TokenRole) -> int:
         """The shorter period applies."""

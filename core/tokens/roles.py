@@ -1,7 +1,6 @@
 """Token roles: the settings for tokens created at `auth/token/create/<role>`, as in Vault.
 
-`grants.py` applies a role to a new token. A renewal applies the role's current period and maximum, and fails if the
-role was deleted.
+`grants.py` applies a role to a new token, and `renewal.py` applies it again at each renewal.
 """
 
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -41,8 +40,9 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import POLICY_GLOB
 from holdfast.core.plugin.records import find
-from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, smaller
-from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.core.policy_names import DEFAULT_POLICY
+from holdfast.core.tokens.entries import ROOT_POLICY
+from holdfast.proto.errors import NotFound
 from holdfast.storage.decoding import FORMAT
 
 
@@ -142,6 +142,16 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
             not self.restricts or policy in self.allowed_policies or _matches_glob(policy, self.allowed_policies_glob)
         )
 
+    def find_disallowed(self, policies: Iterable[str]) -> str | None:
+        """Return a token's policy that the role would not give to a new token, or None."""
+        if not self.decides:
+            return None
+        for policy in policies:
+            is_allowed = not self.forbids(policy) if policy == DEFAULT_POLICY else self.allows(policy)
+            if not is_allowed:
+                return policy
+        return None
+
     def allows_alias(self, name: str) -> bool:
         """Return whether the role's tokens may belong to the entity with this alias."""
         return _matches_glob(name.lower(), self.allowed_entity_aliases)
@@ -155,20 +165,6 @@ def _matches_glob(name: str, patterns: Iterable[str]) -> bool:
 async def load(view: StorageView, name: str) -> TokenRole | None:
     """Return a role, or None if it does not exist. Raises BadRecord."""
     return await find(view, f"role/{name}", TokenRole)
-
-
-async def apply_role_limits(view: StorageView, entry: TokenEntry) -> TokenEntry:
-    """Return a token entry with its role's current limits, for a renewal, as in Vault. Without a role it is unchanged.
-
-    Raises FailedPrecondition if the role was deleted, so that its tokens expire at the end of their current TTL.
-    """
-    if not entry.role:
-        return entry
-    role = await load(view, entry.role)
-    if role is None:
-        raise FailedPrecondition("the token role that created this token has been deleted: create a new token")
-    explicit_s = smaller(entry.explicit_max_ttl_s, role.token_explicit_max_ttl)
-    return msgspec.structs.replace(entry, period_s=role.token_period, explicit_max_ttl_s=explicit_s)
 
 
 def role_paths() -> tuple[PathSpec, ...]:

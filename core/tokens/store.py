@@ -304,20 +304,12 @@ async def revoke_orphaning(view: StorageView, token: AuthenticatedToken, *, chil
             f"the token has over {children_max} children, too many to orphan in one request: revoke it"
             " together with them"
         )
-    oldest = (token.entry, *await load_ancestors(view, token.entry))[-1]
     for child in children:
         record = await view.get(f"id/{child}")
         if record is not None:
-            view.put(f"id/{child}", encode(_orphaned(decode(record), oldest)))
+            view.put(f"id/{child}", encode(msgspec.structs.replace(decode(record), parent="", orphan=True)))
         view.delete(f"child/{token.hash}/{child}")
     await revoke(view, token)
-
-
-def _orphaned(child: TokenEntry, oldest: TokenEntry) -> TokenEntry:
-    """Return a token without its parent. It keeps the login of its oldest ancestor, whose entity it has."""
-    if oldest.login_alias is not msgspec.UNSET and oldest.entity_id == child.entity_id:
-        child = msgspec.structs.replace(child, login_alias=oldest.login_alias.with_default(oldest.metadata))
-    return msgspec.structs.replace(child, parent="", orphan=True)
 
 
 async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:

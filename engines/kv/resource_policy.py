@@ -206,12 +206,12 @@ def is_public(statement: Mapping[str, Any]) -> bool:
 
 
 def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller) -> bool:
-    """Return whether any statement denies the action to the caller."""
+    """Return whether any statement denies the action to the caller, or to a creator whose access it cannot exceed."""
     if "root" in caller.policies:
         return False
-    return any(
-        statement["Effect"] == "Deny" and _statement_matches(statement, action, caller) for statement in statements
-    )
+    callers = (caller, *(creator.caller for creator in caller.ceilings))
+    denials = (statement for statement in statements if statement["Effect"] == "Deny")
+    return any(_statement_matches(statement, action, one) for statement in denials for one in callers)
 
 
 def _statement_matches(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:

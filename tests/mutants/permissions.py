@@ -104,7 +104,7 @@ MUTANTS = (
         Edit(
             "core/tokens/grants.py",
             "VaultGrantRules._bound_cidrs",
-            "self._role.token_bound_cidrs if self._has_role or orphan else self._parent.bound_cidrs",
+            "self._role.token_bound_cidrs if is_free else self._parent.bound_cidrs",
             "self._role.token_bound_cidrs or self._parent.bound_cidrs",
         ),
         ("tests/unit/core/tokens/test_core_token_grants.py::test_created_token_follows_the_mode",),

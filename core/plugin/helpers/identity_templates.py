@@ -26,9 +26,9 @@ def expand(text: str, caller: Caller) -> str | None:
 def expand_list(text: str, caller: Caller) -> list[str]:
     """Render a stored template whose value may be a comma-separated list. Return [] if it cannot be rendered.
 
-    Only a template that consists of one metadata directive yields several items, and only if the node allows insecure
-    settings. Elsewhere a comma makes the value unusable: a user who can choose the name "me,root" must not become
-    "root", nor escape a prefix.
+    Only a template that consists of one directive for metadata that operators write yields several items: an entity's
+    or a group's metadata, or an alias's custom metadata. Elsewhere a comma makes the value unusable: a user who can
+    choose the name or the claim "me,root" must not become "root", nor escape a prefix.
     """
     value = expand(text, caller)
     if value is None or "," not in value:
@@ -37,6 +37,8 @@ def expand_list(text: str, caller: Caller) -> list[str]:
     match template.parts if template else None:
         case None:
             is_list = True
+        case (templates.Directive(kind="aliases", member="metadata"),):  # a login's claims
+            is_list = False
         case (templates.Directive(member="metadata" | "custom_metadata"),):
             is_list = not insecure.is_forbidden()
         case _:

@@ -20,10 +20,12 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "core.plugin.requester:Requester.ceilings": "copied from a token",
+    "core.plugin.requester:Requester.login_alias": "copied from a token",
     "core.tokens.batch:_FullPayload": "encoded only for a token with one of the optional fields",
     "core.tokens.batch:_OptionalFields": "each is a gated field of TokenEntry",
-    "core.tokens.entries:Ceiling": "only in TokenEntry.ceilings",
-    "core.tokens.entries:LoginAlias": "only in TokenEntry.login_alias and in a Ceiling",
+    "core.token_origins:Ceiling": "only in TokenEntry.ceilings",
+    "core.token_origins:LoginAlias": "only in TokenEntry.login_alias and in a Ceiling",
     "core.tokens.entries:TokenEntry.ceilings": "ceilings.inherit_ceilings compares the level",
     "core.tokens.entries:TokenEntry.login_alias": "token_issue.issue compares the level",
     "core.vault_mode_setting:Setting.omits_unset": "only the default differs, and the field is always stored",

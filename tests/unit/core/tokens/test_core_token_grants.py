@@ -6,7 +6,6 @@ from typing import Any, NamedTuple
 import pytest
 from support.node.core_node import CoreNode
 
-from holdfast.auth.userpass import UserpassMethod
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 HOUR = 3600
@@ -74,7 +73,7 @@ def test_created_token_follows_the_mode(case: Case, applies: bool) -> None:
 
 
 @pytest.mark.vault_mode(True)
-@pytest.mark.parametrize(("name", "remedy"), [("no_parent with a role", "orphan=true"), ("role's limit", "token_type")])
+@pytest.mark.parametrize(("name", "remedy"), [("no_parent with a role", "orphan=true"), ("role's limit", "capped")])
 def test_ignored_setting_causes_a_warning(name: str, remedy: str) -> None:
     async def main() -> None:
         node, creator = await node_with_creator(CASES[name].role)
@@ -126,13 +125,3 @@ def test_token_for_another_namespace_inherits_cidrs_in_vault_mode() -> None:
         assert entry["bound_cidrs"] == NETWORK
 
     asyncio.run(main())
-
-
-@pytest.mark.vault_mode(True)
-async def test_renewal_ignores_a_later_explicit_maximum_in_vault_mode() -> None:
-    node = await CoreNode(methods=[UserpassMethod()]).bootstrap()
-    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
-    await node.ask("update", "auth/userpass/users/ada", {"password": "correct-horse", "token_ttl": "9h"})
-    token = await node.token_by("auth/userpass/login/ada", {"password": "correct-horse"}, token="")
-    await node.ask("update", "auth/userpass/users/ada", {"token_explicit_max_ttl": "5h"})
-    assert (await node.auth("auth/token/renew-self", token=token))["lease_duration"] == 9 * HOUR
