@@ -13,6 +13,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from holdfast.common.revocations import NOTHING_REVOKED
 from holdfast.core.follow_up import Commit, FollowUpFailed
 from holdfast.core.leases import expiration, importing, prefixes, resolution, revocation_jobs, store
 from holdfast.core.leases.after_rollback import AfterRollback
@@ -240,7 +241,7 @@ class LeasesEngine:
         txn, _ = _txn_and_view(tree)
         entry = await _find(ctx, txn)
         if entry is None:  # as in Vault, revoking a missing lease succeeds
-            return Response()
+            return Response(warnings=(f"{NOTHING_REVOKED}: the lease has expired, was revoked or never existed",))
         if _is_synchronous(ctx):
             return await self._revoke_now(txn, [entry.id], ctx)
         await expiration.mark(txn, [entry.id], ctx.now, again=True)

@@ -8,6 +8,7 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.common.revocations import NOTHING_REVOKED
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
@@ -52,7 +53,7 @@ class TokensBelow(msgspec.Struct, frozen=True, kw_only=True):
 
 def count_response(count: int) -> Response:
     """Return the response to a revocation whose tokens were counted."""
-    nothing = ("nothing was revoked: there are no leases or tokens under this prefix",)
+    nothing = (f"{NOTHING_REVOKED}: there are no leases or tokens under this prefix",)
     return Response(data={"revoked": count}, warnings=() if count else nothing)
 
 

@@ -7,6 +7,7 @@ as if it had been sent there. A handler therefore looks only in its own namespac
 from collections.abc import Mapping
 from datetime import datetime
 
+from holdfast.core.audit.accessors import scope_of_hashed_accessor
 from holdfast.core.leases.resolution import find_id, scope_of_lease
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix
 from holdfast.core.mounts.router import Route
@@ -17,7 +18,7 @@ from holdfast.core.policy.effects import NOT_GRANTING
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Operation
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
-from holdfast.core.tokens.resolution import scope_of_accessor, scope_of_token
+from holdfast.core.tokens.resolution import is_hashed, scope_of_accessor, scope_of_token
 from holdfast.storage.transaction import Transaction
 
 _LEASE_ROUTES = {
@@ -68,6 +69,8 @@ async def locate_credential(
         return requested  # the usual renewal, whose cost must not depend on the number of namespaces
     elif not await _needs_search(txn, route, requested, token, policy):
         return requested
+    elif route.endpoint == ("auth/token", "revoke-accessor") and is_hashed(credential):
+        search = scope_of_hashed_accessor(txn, credential, requested=requested.scope, caller=caller)
     elif name == "accessor":
         search = scope_of_accessor(txn, credential, requested=requested.scope, caller=caller, now=now)
     else:

@@ -4,17 +4,13 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from holdfast.core.pipeline.call import Admitted, Evaluated
-from holdfast.core.request import Response
-from holdfast.proto.errors import NotFound, Unavailable
+from holdfast.core.pipeline.call import Evaluated
+from holdfast.proto.errors import Unavailable
 
 TOKEN_REVOCATIONS = frozenset(
     ("auth/token", pattern) for pattern in ("revoke", "revoke-self", "revoke-accessor", "revoke-orphan")
 )
 """Listed here, and not declared by the routes, so that no plugin can exempt itself from the fence."""
-
-_IGNORING_UNKNOWN = frozenset(("auth/token", pattern) for pattern in ("revoke", "revoke-accessor"))
-"""On Vault's API, these report success for a token that does not exist."""
 
 _WARNING = (
     "This primary is fenced, so the other site does not have this revocation yet, and the token's leases remain. If"
@@ -33,16 +29,3 @@ def pass_fence(revocation: Evaluated, check_fence: Callable[[], None]) -> Evalua
         warned = replace(response, warnings=(*response.warnings, _WARNING))
         return revocation._replace(response=warned, passes_fence=True)
     return revocation
-
-
-def warn_of_unknown_token(admitted: Admitted, error: NotFound, check_fence: Callable[[], None]) -> Response | None:
-    """On a fenced primary, return a response in place of a silent success: the other site may have issued the token."""
-    route = admitted.route
-    is_ignored = route.mount is None and route.endpoint in _IGNORING_UNKNOWN and admitted.context.vault_api
-    if not is_ignored or error.details:
-        return None
-    try:
-        check_fence()
-    except Unavailable:
-        return Response(warnings=("Nothing was revoked: this site does not know the token, but the other one may.",))
-    return None

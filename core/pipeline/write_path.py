@@ -22,7 +22,7 @@ from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import run_handler, view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.failures import attribute_to_mount
-from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence, warn_of_unknown_token
+from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
@@ -330,12 +330,7 @@ class WritePath:
         call.trail.issued_token = None  # that of an earlier evaluation
         if call.request.unique_name:
             await self._stages.unique_names.check(admitted.target.txn, admitted.route, is_remote=call.is_remote)
-        try:
-            result = await run_handler(admitted)
-        except NotFound as error:
-            if (warning := warn_of_unknown_token(admitted, error, self._committer.check_fence)) is None:
-                raise
-            return admitted, warning
+        result = await run_handler(admitted)
         if result.resume is None:
             return admitted, result
         call.wrapping_token = result.resume.wrapping_token

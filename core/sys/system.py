@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
+from holdfast.core.audit.accessors import find_accessor
 from holdfast.core.binary.imports import storage_import_mount
 from holdfast.core.client_count.engine import client_count_mounts
 from holdfast.core.http_settings import http_settings_mounts
@@ -49,7 +50,7 @@ def system_mounts(
 ) -> Sequence[SystemMount]:
     """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
     mounts = MountsEngine(engines, methods, unmounter, grants)
-    tokens = TokenEngine(batch, methods, partial(find_restricting_policy, StoredPolicies()))
+    tokens = TokenEngine(batch, methods, partial(find_restricting_policy, StoredPolicies()), find_accessor)
     return [
         SystemMount("sys/", mounts, Scope.shared),
         SystemMount("sys/import/mount/", Paths("import-mount", "Imports mounts.", mounts.import_paths()), Scope.shared),

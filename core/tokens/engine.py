@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.revocations import NOTHING_REVOKED
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Duration,
@@ -26,6 +27,7 @@ from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import After, without_host_prefix
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.hooks import hooks_by_type
+from holdfast.core.plugin.internal.substitution import Substitution
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
 from holdfast.core.tokens import global_store, store, token_scope
@@ -37,11 +39,11 @@ from holdfast.core.tokens.entries import TokenEntry, smaller
 from holdfast.core.tokens.imports import import_paths
 from holdfast.core.tokens.presentation import PRESENTATION
 from holdfast.core.tokens.renewal import Renewal
-from holdfast.core.tokens.resolution import TokenName
+from holdfast.core.tokens.resolution import FindAccessor, TokenName, is_hashed
 from holdfast.core.tokens.roles import diagnose_roles, role_paths
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
-from holdfast.proto.errors import FailedPrecondition, NotFound, Unauthenticated
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
 _EFFECTS = (
@@ -61,6 +63,8 @@ _TOKEN: Mapping[str, Field] = {
 }
 _ACCESSOR: Mapping[str, Field] = {"accessor": TokenName("Accessor of the token.", required=True)}
 _BATCH = "a batch token cannot be renewed or revoked: it expires at the end of its TTL or with its parent token"
+_NO_TOKEN = "no such token: it does not exist, has expired or was revoked"  # noqa: S105  (a message)
+_NO_ACCESSOR = "no token with this accessor: it does not exist, has expired or was revoked"
 _OMITTED_IF_EMPTY = ("bound_cidrs", "identity_policies", "last_renewal", "last_renewal_time", "period", "role")
 _INCREMENT: Mapping[str, Field] = {"increment": Duration("Requested TTL, counted from now.", default=0)}
 
@@ -73,10 +77,17 @@ class TokenEngine:
     presentation = PRESENTATION
     sole_routes = ("accessors", "lookup-self", "renew-self", "revoke-self", "roles", "roles/{role}", "tidy")
 
-    def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine], find_restricting: FindRestricting) -> None:
+    def __init__(
+        self,
+        batch: BatchTokens,
+        methods: Mapping[str, Engine],
+        find_restricting: FindRestricting,
+        find_accessor: FindAccessor,
+    ) -> None:
         self._batch = batch
         self._methods = hooks_by_type(methods)
         self._find_restricting = find_restricting
+        self._find_accessor = find_accessor
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report invalid token roles."""
@@ -190,9 +201,9 @@ class TokenEngine:
             _update_path("revoke", _revoke, "Revoke a token and its children.", _TOKEN),
             _update_path(
                 "revoke-accessor",
-                _revoke_accessor,
+                self._revoke_accessor,
                 "Revoke the token with an accessor, and its children.",
-                _ACCESSOR,
+                {"accessor": TokenName("Accessor of the token, or its hash from an audit entry.", required=True)},
                 tree=True,
             ),
             _update_path(
@@ -242,12 +253,26 @@ class TokenEngine:
         entry = await Renewal(ctx, tree, scope, self._methods, self._find_restricting).restrict(token.entry)
         return AuthenticatedToken(token.hash, entry, token.scope)
 
+    async def _revoke_accessor(self, ctx: HandlerContext, tree: StorageView) -> Response:
+        assert isinstance(tree, Transaction)
+        accessor = ctx.data["accessor"]
+        if is_hashed(accessor) and (found := await self._find_accessor(tree, ctx.scope, accessor)):
+            accessor = found
+            if denial := await ctx.check_substitution(Substitution(parameters={"accessor": accessor})):
+                raise PermissionDenied(f"permission denied: the hash is checked as its accessor too, and {denial}")
+        view = await token_scope.store_of_accessor(tree, ctx.scope, accessor)
+        token = await store.by_accessor(view, accessor, now=ctx.now, mounted=ctx.auth_mounts)
+        if token is None:
+            return _nothing_revoked(ctx, _NO_ACCESSOR)
+        await (global_store.revoke if global_store.is_global(accessor) else store.revoke)(view, token)
+        return Response()
+
     async def _lookup(self, ctx: HandlerContext, tree: StorageView) -> Response:
         token, view = ctx.data["token"], token_scope.request_store(ctx, tree)
         if token.startswith(BATCH_PREFIX):
             authenticated = await self._batch.lookup(view, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
             if authenticated is None:
-                raise NotFound("no such token: it does not exist, has expired or was revoked")
+                raise NotFound(_NO_TOKEN)
         else:
             authenticated = await _token_from_request(ctx, view)
         return _to_response(
@@ -314,15 +339,18 @@ async def _revoke_self(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 async def _revoke(ctx: HandlerContext, view: StorageView) -> Response:
-    await store.revoke(view, await _token_from_request(ctx, view))
+    if (token := await _find_requested_token(ctx, view)) is None:
+        hint = ". For the token of an audit entry, send the hash of its accessor to revoke-accessor"
+        return _nothing_revoked(ctx, _NO_TOKEN + (hint if is_hashed(ctx.data["token"]) else ""))
+    await store.revoke(view, token)
     return Response()
 
 
-async def _revoke_accessor(ctx: HandlerContext, tree: StorageView) -> Response:
-    view = await token_scope.store_of_accessor(tree, ctx.scope, ctx.data["accessor"])
-    revoke = global_store.revoke if global_store.is_global(ctx.data["accessor"]) else store.revoke
-    await revoke(view, await _token_from_accessor(ctx, view))
-    return Response()
+def _nothing_revoked(ctx: HandlerContext, reason: str) -> Response:
+    """Raise NotFound, except on Vault's API, whose clients expect a repeated revocation to succeed."""
+    if not ctx.vault_api:
+        raise NotFound(reason)
+    return Response(warnings=(f"{NOTHING_REVOKED}: {reason}",))
 
 
 async def _revoke_orphan(ctx: HandlerContext, view: StorageView) -> Response:
@@ -379,20 +407,23 @@ async def _calling_token(ctx: HandlerContext, view: StorageView) -> Authenticate
     return token
 
 
-async def _token_from_request(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
+async def _find_requested_token(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken | None:
     token = ctx.data["token"]
     if token.startswith(BATCH_PREFIX):
         raise FailedPrecondition(_BATCH)
-    authenticated = await store.by_token(view, token, now=ctx.now, mounted=ctx.auth_mounts)
-    if authenticated is None:
-        raise NotFound("no such token: it does not exist, has expired or was revoked")
-    return authenticated
+    return await store.by_token(view, token, now=ctx.now, mounted=ctx.auth_mounts)
+
+
+async def _token_from_request(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
+    if (token := await _find_requested_token(ctx, view)) is None:
+        raise NotFound(_NO_TOKEN)
+    return token
 
 
 async def _token_from_accessor(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
     token = await store.by_accessor(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
     if token is None:
-        raise NotFound("no token with this accessor: it does not exist, has expired or was revoked")
+        raise NotFound(_NO_ACCESSOR)
     return token
 
 

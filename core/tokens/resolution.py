@@ -1,8 +1,9 @@
 """Finds the namespace of a token that a request names by value or by accessor."""
 
+import re
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, Protocol
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, mount_table
@@ -15,14 +16,33 @@ from holdfast.proto.errors import NotFound, PermissionDenied
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
 
+_QUOTED = re.compile(r'"([^"]+)"')
+
+
+def is_hashed(accessor: str) -> bool:
+    """Return whether an accessor is in the form that the audit log shows."""
+    return accessor.startswith("hmac-sha256:")
+
+
+class FindAccessor(Protocol):
+    """Returns the accessor of a namespace's token that has a hash in the audit log (`audit/accessors.py`)."""
+
+    async def __call__(self, txn: Transaction, scope: Scope, hashed: str) -> str | None: ...
+
 
 @dataclass(frozen=True, kw_only=True)
 class TokenName(Text):
-    """A token or an accessor, without the whitespace and the byte order mark that surround it in a file."""
+    """A token or an accessor, without the whitespace and the byte order mark that surround it in a file.
+
+    The quotes of a JSON string are dropped too, unless they can be part of a custom token, which has no ".".
+    """
 
     def read(self, value: Any, name: str) -> Any:
         text = super().read(value, name)
-        return text.removeprefix("\ufeff").strip() or text  # an empty token can mean the caller's own
+        bare = text.removeprefix("\ufeff").strip()
+        if (quoted := _QUOTED.fullmatch(bare)) and (name == "accessor" or "." in bare):
+            bare = quoted[1]
+        return bare or text  # an empty token can mean the caller's own
 
 
 async def scope_of_token(txn: Transaction, token: str, *, requested: Scope, caller: Scope, now: datetime) -> Scope:

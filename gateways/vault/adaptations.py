@@ -6,6 +6,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from holdfast.common.revocations import found_nothing
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.pipeline.postprocess import IGNORED_PARAMETERS
 from holdfast.core.request import Operation, Response
@@ -54,7 +55,9 @@ def adapt_response(response: Response, operation: Operation, route: ResolvedRout
     if response.data is None or route.engine != "sys":
         return response
     if route in _WITHOUT_RESULT.get(operation, ()) and not response.status:
-        return Response(warnings=response.warnings if route in _ROTATION_CONFIG else ())
+        return Response(
+            warnings=response.warnings if route in _ROTATION_CONFIG or found_nothing(response.warnings) else ()
+        )
     if route in _REKEY_VERIFICATION and operation is Operation.READ and not response.data["rekey"]["started"]:
         raise FailedPrecondition("no rekey configuration found: start a rekey at sys/rekey/init")
     if route in _REKEY and response.data.get("pgp_fingerprints") == []:

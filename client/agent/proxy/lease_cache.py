@@ -343,7 +343,7 @@ def _namespace(request: Request, inner: str) -> str:
 
 def _credential(body: Mapping[str, Any], name: str) -> str:
     """Return a token, an accessor or a lease ID as the cluster reads it."""
-    return str(body.get(name, "")).removeprefix("\ufeff").strip()
+    return str(body.get(name, "")).removeprefix("\ufeff").strip().strip('"')
 
 
 def _object(body: object) -> Mapping[str, Any]:

@@ -19,8 +19,6 @@ from holdfast.client.config import checked_token
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 
-_REVOKED = "Success! Revoked token (if it existed)"
-
 _token = click.argument("named", metavar="[TOKEN|-]", required=False)  # "token" is taken by the global flag
 _accessor = click.option("--accessor", default="", metavar="ACCESSOR", help="Identify the token by its accessor.")
 
@@ -199,11 +197,12 @@ def revoke(
 ) -> None:
     """Revoke a token and all its child tokens.
 
-    The revocation takes effect immediately.
+    The revocation takes effect immediately. -accessor also takes the hash that an audit entry shows.
 
     \b
     Examples:
       holdfast token revoke -accessor=ACCESSOR
+      holdfast token revoke -accessor=hmac-sha256:HASH
       holdfast token revoke -self
       holdfast token revoke -mode=orphan -ask
     """
@@ -215,24 +214,25 @@ def revoke(
         raise LocalError("-mode=path requires a path, such as auth/userpass/login/amy.", field="-mode")
     if mode == "path":
         check_paths(app, PathUse.REVOCATION, named or "")
-        app.write(f"sys/leases/revoke-prefix/{named}")
+        with app.client() as client:
+            response = client.logical.write(f"sys/leases/revoke-prefix/{named}", None)
         app.print_target()
-        app.print_message("Revoked.", vault=_REVOKED)
+        tokens_dialect(app).show_revocation(response)
         return
     other = _target_token(app, named, accessor, ask=ask)
     with app.client() as client:
         if itself:
-            client.logical.write("auth/token/revoke-self", {})
+            response = client.logical.write("auth/token/revoke-self", {})
             if app.context is not None and app.config().token == app.context.token:
                 from holdfast.client.contexts.store import ContextStore
 
                 ContextStore(app.home).remove_token(app.context.name)
         elif accessor:
-            client.logical.write("auth/token/revoke-accessor", {"accessor": accessor})
+            response = client.logical.write("auth/token/revoke-accessor", {"accessor": accessor})
         else:
             path = "auth/token/revoke-orphan" if mode == "orphan" else "auth/token/revoke"
-            client.logical.write(path, {"token": other})
-    app.print_message("Revoked.", vault=_REVOKED)
+            response = client.logical.write(path, {"token": other})
+    tokens_dialect(app).show_revocation(response)
 
 
 @token.command(cls=Command, context_settings=SETTINGS)

@@ -29,6 +29,9 @@ class TokensDialect(Protocol):
     def capability_parameters(self, path: str) -> dict[str, Any]:
         """Return the parameters that ask for the capabilities on a path."""
 
+    def show_revocation(self, response: LogicalResponse) -> None:
+        """Print the result of revoking tokens."""
+
     def revoke_leases(self, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
         """Revoke a lease, or those under a prefix, and print the result."""
 

@@ -9,10 +9,13 @@ from holdfast.client.cli.dialects import Dialect
 from holdfast.client.cli.output.formats import pairs
 from holdfast.client.cli.output.responses import envelope
 from holdfast.client.local_errors import LocalError
+from holdfast.common.revocations import found_nothing
 from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.logical_response import LogicalResponse
+
+_NOTHING = "Nothing was revoked."
 
 
 class NativeTokens(Dialect):
@@ -48,6 +51,10 @@ class NativeTokens(Dialect):
         """Return the parameters that ask for the capabilities on a path."""
         return {"paths": [path]}
 
+    def show_revocation(self, response: LogicalResponse) -> None:
+        """Print the result of revoking tokens."""
+        self.app.print_message(_NOTHING if found_nothing(response.warnings) else "Revoked.")
+
     def revoke_leases(self, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
         """Revoke leases. Raises NotFound if a prefix has none."""
         if force and sync:
@@ -73,4 +80,5 @@ class NativeTokens(Dialect):
         if tokens is not None:
             self.app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
             return
-        show_response(self.app, response, "", done="Revoked." if sync else "Revocation queued.")
+        done = "Revoked." if sync else "Revocation queued."
+        show_response(self.app, response, "", done=_NOTHING if found_nothing(response.warnings) else done)

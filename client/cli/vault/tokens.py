@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.dialects import Dialect
-from holdfast.client.cli.vault.output import show_secret
+from holdfast.client.cli.vault.output import show_secret, show_warnings
+from holdfast.common.revocations import found_nothing
 
 if TYPE_CHECKING:
     from holdfast.client.logical_response import LogicalResponse
@@ -49,13 +50,22 @@ class VaultTokens(Dialect):
         """Return the parameters that ask for the capabilities on a path."""
         return {"path": path}
 
+    def show_revocation(self, response: LogicalResponse) -> None:
+        """Print the result of revoking tokens."""
+        show_warnings(response)
+        click.echo("Success! Revoked token (if it existed)")
+
     def revoke_leases(self, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
         """Revoke leases, and succeed even if there are none (`Difference.NOTHING_TO_DO`)."""
         target = target.strip("/")
         data = {} if force else {"sync": sync}
         if local:
             data["local"] = True
-        self.app.write(f"sys/leases/revoke{'-force' if force else '-prefix' if prefix else ''}/{target}", data)
+        with self.app.client() as client:
+            route = "revoke-force" if force else "revoke-prefix" if prefix else "revoke"
+            response = client.logical.write(f"sys/leases/{route}/{target}", data)
+        if found_nothing(response.warnings):
+            show_warnings(response)
         if force:
             click.echo(f"Success! Force revoked any leases with prefix: {target}")
         elif sync:

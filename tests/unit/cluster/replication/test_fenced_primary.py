@@ -81,14 +81,15 @@ def test_revocation_of_the_other_sites_token_never_succeeds_silently() -> None:
         await paris.recover(f"{DR}/secondary/promote")
         auth = (await paris.cluster.request("update", "auth/token/create", {}, token=london.token)).auth
         for route in ("revoke", "revoke-accessor"):
-            assert "Nothing was revoked" in await revoke(london, route, auth, vault_api=True)
+            warnings = await revoke(london, route, auth, vault_api=True)
+            assert warnings.startswith("nothing was revoked")
+            assert "revoke the token there too" in warnings
             with pytest.raises(NotFound):
                 await revoke(london, route, auth)
         with pytest.raises(NotFound):
             await revoke(london, "revoke-orphan", auth, vault_api=True)
         await revoke(paris, "revoke", auth)
-        with pytest.raises(NotFound):
-            await revoke(paris, "revoke", auth, vault_api=True)
+        assert "there too" not in await revoke(paris, "revoke", auth, vault_api=True)
 
     run_sites(scenario)
 

@@ -192,6 +192,7 @@ async def test_default_user_may_list_several_users() -> None:
         ("{{identity.entity.metadata.logins}}", [b"deploy", b"root"]),
         ("team-{{identity.entity.metadata.logins}}", None),
         ("{{identity.entity.aliases.ACCESSOR.name}}", None),
+        ("{{identity.entity.aliases.ACCESSOR.metadata.username}}", None),
         ("{{identity.entity.metadata.missing}}", None),
     ],
 )

@@ -21,13 +21,13 @@ import {
   Table,
   TextField,
   Time,
-  toast,
 } from "../../components";
 import { encodeCsv } from "../../lib/csv";
 import { download } from "../../lib/download";
 import { withName } from "../../lib/names";
 import { Store } from "../../lib/store";
 import { type Rule, RuleTable } from "../policies/PolicyList";
+import { revokeAndAnnounce } from "../tokens/revocation";
 import { AuditFrame } from "./AuditLog";
 import { type Coverage, CoverageGaps, hasGaps } from "./Coverage";
 import { OUTCOME_TONES, type Outcome } from "./search";
@@ -144,9 +144,9 @@ function Findings({ analysis, subject, onRevoked }: { analysis: Analysis; subjec
       </Card>
     );
   }
+  const revocation = "token" in subject ? "auth/token/revoke" : "auth/token/revoke-accessor";
   const revoke = async () => {
-    await api.write("token" in subject ? "auth/token/revoke" : "auth/token/revoke-accessor", subject);
-    toast("Revoked the token");
+    await revokeAndAnnounce(revocation, subject, "Revoked the token");
     onRevoked();
   };
   const exportReads = () => {
@@ -158,7 +158,7 @@ function Findings({ analysis, subject, onRevoked }: { analysis: Analysis; subjec
     <>
       <Badge tone={STATUSES[status][1]}>{STATUSES[status][0]}</Badge>
       {status === "valid" && (
-        <Allowed path={"token" in subject ? "auth/token/revoke" : "auth/token/revoke-accessor"}>
+        <Allowed path={revocation}>
           <ConfirmButton icon={Ban} action="Revoke" question="Revoke this token?" onConfirm={revoke}>
             <p>
               Its child tokens and its leases are revoked too. Secrets that it has read remain valid until you rotate

@@ -24,10 +24,10 @@ import {
   SearchField,
   Table,
   Time,
-  toast,
 } from "../../components";
 import { matchesFilter } from "../../lib/text";
 import { announceSaved, save } from "../generated/ObjectForm";
+import { revokeAndAnnounce } from "../tokens/revocation";
 
 interface Lease {
   issue_time: string;
@@ -65,7 +65,7 @@ export function Leases() {
   }));
   const revocationPath = `sys/leases/revoke-prefix/${prefix.replace(/\/$/, "")}`;
   const revokeAll = async () => {
-    announceSaved(`Revoked the leases under ${prefix}`, await save(revocationPath, {}));
+    await revokeAndAnnounce(revocationPath, {}, `Revoked the leases under ${prefix}`);
     pages.reload();
   };
   const actions = prefix && !!pages.data?.[0]?.length && (
@@ -175,8 +175,7 @@ function LeaseDialog({ id, onRevoked }: { id: string; onRevoked: () => void }) {
     lease.reload();
   };
   const revoke = async () => {
-    await api.write("sys/leases/revoke", body);
-    toast("Revoked the lease");
+    await revokeAndAnnounce("sys/leases/revoke", body, "Revoked the lease");
     close();
     onRevoked();
   };

@@ -23,12 +23,12 @@ import {
   PolicyLinks,
   Table,
   Time,
-  toast,
 } from "../../components";
 import { accessorToInvestigate } from "../audit/TokenInvestigation";
 import { useEndpoints } from "../generated/model";
 import { announceSaved, save } from "../generated/ObjectForm";
 import { OperationForm } from "../generated/OperationForm";
+import { revokeAndAnnounce } from "./revocation";
 
 interface Token {
   accessor: string;
@@ -190,8 +190,7 @@ function TokenDialog({
     onChanged();
   };
   const revoke = async () => {
-    await api.write("auth/token/revoke-accessor", { accessor });
-    toast("Revoked the token");
+    await revokeAndAnnounce("auth/token/revoke-accessor", { accessor }, "Revoked the token");
     onChanged();
     onClose();
   };
