@@ -72,6 +72,12 @@ async def create_access_key(
     """Create a token like `create_token`, but return an access key for it instead of the token."""
     if ctx.data["id"]:
         raise InvalidArgument("id cannot be set for an access key: its token is always generated", field="id")
+    if not (ctx.data["policies"] or "role" in ctx.fields):
+        raise InvalidArgument(
+            "an access key without a role or policies would inherit all policies of the caller: name them in policies,"
+            " or write to access-key/ROLE",
+            field="policies",
+        )
     created = await create_token(ctx, tree, batch=batch, find_restricting=find_restricting, rules=AccessKeyRules)
     assert created.auth is not None
     if not created.auth["accessor"]:

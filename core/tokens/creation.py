@@ -45,8 +45,22 @@ from holdfast.proto.errors import (
 )
 from holdfast.storage.transaction import Transaction
 
+
+class _TokenPolicies(Policies):
+    """The policies of a new token. It inherits policies if there are none, so `policies=$UNSET` is an error."""
+
+    def read(self, value: Any, name: str) -> Any:
+        if value == "":
+            raise InvalidArgument(
+                f"{name} is an empty string, as if a variable were empty, so the token would inherit all policies of"
+                " the caller or the role: name them, or omit the parameter",
+                field=name,
+            )
+        return super().read(value, name)
+
+
 CREATE_FIELDS: Mapping[str, Field] = {
-    "policies": Policies(
+    "policies": _TokenPolicies(
         "Policies to attach to the token. Defaults to the policies of the calling token.",
         if_empty=IfEmpty.EVERYTHING,
         keeps_blank=True,
