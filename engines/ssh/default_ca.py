@@ -21,7 +21,6 @@ from holdfast.core.plugin.helpers.crypto.signing_context import (
     resolve_managed_key,
 )
 from holdfast.core.plugin.helpers.import_paths import import_path
-from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import CREATES_ONLY, Format
 from holdfast.core.plugin.records import save
 from holdfast.engines.ssh import authorities, keys
@@ -97,12 +96,14 @@ async def import_authority(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delete_authority(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Delete the keys of all issuers."""
+    """Delete the CA key. Raise FailedPrecondition if the mount has other issuers, which would remain trusted."""
+    if await view.list("issuers", limit=1):
+        raise FailedPrecondition(
+            "the mount has issuers besides the default, so nothing was deleted: list them at issuers/, and delete each"
+            " at issuer/<name>"
+        )
     view.delete("ca")
-    others = await all_names(view, "issuers")
-    for name in others:
-        view.delete(f"issuers/{name}")
-    return Response(warnings=(f"the mount's other issuers were deleted too: {len(others)}",) if others else ())
+    return Response()
 
 
 async def from_request(ctx: HandlerContext, view: StorageView) -> Authority:
@@ -160,7 +161,7 @@ PATHS = (
             Operation.UPDATE: OperationSpec(
                 make_authority, "Generate or import the CA key.", AUTHORITY, presentation=CREATES_ONLY
             ),
-            Operation.DELETE: OperationSpec(delete_authority, "Delete the CA key, and all other issuers."),
+            Operation.DELETE: OperationSpec(delete_authority, "Delete the CA key, unless other issuers exist."),
         },
         "The CA that signs SSH certificates.",
         null_clears=True,

@@ -2,10 +2,11 @@
 
 keys/<name>    the key (`Key`)
 used/<name>    the periods whose codes were used, retained while those codes would still be valid
-retired        the recently used codes of replaced and deleted keys, which may be written again
+retired        the recently used codes of rewritten and deleted keys, which may be written again
 """
 
 from collections.abc import Mapping, Sequence
+from hmac import compare_digest
 from typing import Any
 
 import msgspec
@@ -28,7 +29,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
 from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
 from holdfast.engines.totp.merging import MERGE_RULES
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 QR_PIXELS_MAX = 2000
 
@@ -113,7 +114,7 @@ class TotpEngine:
         )
 
     async def create(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Generate or import a key, replacing any key with the same name."""
+        """Generate or import a key. An existing key can get other settings, but no other secret."""
         data = ctx.data
         enabled = msgspec.UNSET if data["enabled"] is None else data["enabled"]
         if enabled is not msgspec.UNSET and not (data["generate"] or data["url"] or data["key"]):
@@ -131,6 +132,11 @@ class TotpEngine:
         else:
             secret = secret_of(data["key"], "key")
         key = msgspec.structs.replace(_key(data, secret), created=ctx.now, enabled=enabled)
+        if (existing := await _KEYS.find(ctx, view)) is not None and not compare_digest(existing.secret, secret):
+            raise AlreadyExists(
+                "another key has this name, and could not be recovered: delete it first, or choose another name",
+                field="name",
+            )
         await _retire_used_codes(ctx, view)
         _KEYS.save(ctx, view, key)
         if not (data["generate"] and data["exported"]):
@@ -142,7 +148,7 @@ class TotpEngine:
         key = await _load_enabled(ctx, view)
         if key.validate_only is True:
             raise FailedPrecondition(
-                "this key was adopted after a restore, so it only validates codes: replace it, or write enabled=true"
+                "this key was adopted after a restore, so it only validates codes: delete it, or write enabled=true"
                 " to keys/<name>"
             )
         return Response(data={"code": key.code(key.period_at(ctx.now))})
@@ -197,7 +203,7 @@ def _key(data: Mapping[str, Any], secret: bytes) -> Key:
 
 
 async def _retire_used_codes(ctx: HandlerContext, view: StorageView) -> None:
-    """Move the used codes of a key that is about to be replaced or deleted to the mount's retired codes."""
+    """Move the used codes of a key that is about to be rewritten or deleted to the mount's retired codes."""
     name, used = ctx.fields["name"], await _load_used_periods(ctx, view)
     if not used:
         return

@@ -7,11 +7,12 @@ The function reads the previous release's responses.
 The previous release treats the objects of `common/migration/stricter/` as Vault does, so those are checks too.
 """
 
-from holdfast.client.upgrade.changes import vault_forms
+from holdfast.client.upgrade.changes import side_effects, vault_forms
 from holdfast.client.upgrade.check import Check
 from holdfast.common.migration.stricter import DIFFERENCES
 
 CHANGES = (
     *(Check(difference.area, difference.find, difference.advice) for difference in DIFFERENCES),
+    *side_effects.CHECKS,
     *vault_forms.CHECKS,
 )

@@ -8,7 +8,7 @@ from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.view import View
 
 PROTECTED = "protected-vault"
-"""A record that exists once a vault's mount has purge protection, so that the core need not parse its settings."""
+"""A record that exists once a vault's mount has purge protection, so that it holds even if the settings are damaged."""
 
 AZURE_VAULT = Boolean(
     "Keep the guarantees of an Azure vault through every API. Enabling it requires sudo, and cannot be undone."

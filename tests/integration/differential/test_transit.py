@@ -119,12 +119,14 @@ def test_totp(servers: Servers) -> None:
     generated = {"generate": True, "issuer": "Example", "account_name": "ada"}
     with servers.compare("totp") as api:
         api.post("sys/mounts/totp", type="totp")
-        api.crud("totp/keys", generated, {**generated, "digits": 8, "qr_size": 0})
+        api.crud("totp/keys", {"key": "B" * 32}, {"key": "B" * 32, "digits": 8})
+        for name, settings in (("default", {}), ("plain", {"digits": 8, "qr_size": 0})):
+            api.configure(f"totp/keys/{name}", **generated, **settings)
         api.post("totp/keys/hidden", **generated, exported=False)
         api.configure("totp/keys/imported", url="otpauth://totp/Example:ada?secret=Y64VEVMBTSXCYIWRSHRNDZW62MPGVU2G")
         beside = {"issuer": "Beside", "digits": 8, "algorithm": "SHA512", "period": 45}
         for query in ("", "&issuer=Inside&digits=6&algorithm=SHA256&period=60"):
-            api.configure("totp/keys/imported", url=f"otpauth://totp/ada?secret={'A' * 32}{query}", **beside)
+            api.configure("totp/keys/rewritten", url=f"otpauth://totp/ada?secret={'A' * 32}{query}", **beside)
         api.configure("totp/keys/colons", generate=True, exported=False, issuer="host:8200", account_name="team:ada")
         api.post("totp/keys/own", **generated)
         code = api.get("totp/code/own")["data.code"]

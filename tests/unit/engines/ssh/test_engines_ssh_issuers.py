@@ -37,6 +37,10 @@ async def test_released_routes_follow_the_default():
         assert await signer(node) == [name]
         issuer = await node.ask("read", f"ssh/issuer/{name}")
         assert await node.ask("read", "ssh/config/ca") == {"public_key": issuer["public_key"]}
+    with pytest.raises(FailedPrecondition, match="nothing was deleted"):
+        await node.ask("delete", "ssh/config/ca")
+    assert len((await node.ask("list", "ssh/issuers"))["keys"]) == 2
+    await node.ask("delete", "ssh/issuer/new")
     await node.ask("delete", "ssh/config/ca")
     with pytest.raises(NotFound):
         await node.ask("list", "ssh/issuers")
@@ -113,6 +117,7 @@ async def test_reference_that_cannot_apply_is_not_ignored():
 
 async def test_first_issuer_becomes_the_default():
     node = await two_issuers()
+    await node.ask("delete", "ssh/issuer/new")
     await node.ask("delete", "ssh/config/ca")
     for name in ("first", "second"):
         await node.ask("update", f"ssh/issuers/import/{name}", KEY)
@@ -125,6 +130,7 @@ async def test_first_issuer_becomes_the_default():
 
 async def test_config_ca_replaces_a_default_that_nobody_chose_but_only_once():
     node = await two_issuers()
+    await node.ask("delete", "ssh/issuer/new")
     await node.ask("delete", "ssh/config/ca")
     await node.ask("update", "ssh/issuers/import/first", KEY)
     await node.ask("update", "ssh/config/ca", KEY)

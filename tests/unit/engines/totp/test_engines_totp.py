@@ -10,7 +10,7 @@ from support.samples.totp import KEY, URL
 
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url
 from holdfast.engines.totp import TotpEngine
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 
 async def totp() -> CoreNode:
@@ -85,7 +85,7 @@ async def test_generated_key_is_shown_once_as_url_and_qr_code() -> None:
         "period": 60,
     }
     assert "url" not in await node.ask("read", "totp/keys/a")
-    assert await node.ask("update", "totp/keys/a", {**wanted, "exported": False}) is None
+    assert await node.ask("update", "totp/keys/b", {**wanted, "exported": False}) is None
 
 
 @pytest.mark.parametrize(
@@ -116,13 +116,14 @@ async def test_invalid_key_is_rejected(data: dict[str, object]) -> None:
     assert KEY not in str(refusal.value)
 
 
-@pytest.mark.parametrize("between", [[], ["delete"], ["replace"], ["replace", "delete"]])
+@pytest.mark.parametrize("between", [[], ["delete"], ["replace", "delete"]])
 async def test_used_code_stays_used_when_its_key_is_written_again(between: list[str]) -> None:
     node = await totp()
     await node.ask("update", "totp/keys/a", {"key": KEY})
     code = await node.ask("read", "totp/code/a")
     assert await node.ask("update", "totp/code/a", code) == {"valid": True}
     if "replace" in between:
+        await node.ask("delete", "totp/keys/a")
         await node.ask("update", "totp/keys/a", {"key": base64.b32encode(bytes(20)).decode()})
         assert await node.ask("update", "totp/code/a", await node.ask("read", "totp/code/a")) == {"valid": True}
     if "delete" in between:
@@ -132,3 +133,13 @@ async def test_used_code_stays_used_when_its_key_is_written_again(between: list[
     with pytest.raises(FailedPrecondition, match="already used"):
         await node.ask("update", "totp/code/a", code)
     assert await node.ask("update", "totp/code/a", await node.ask("read", "totp/code/a")) == {"valid": True}
+
+
+@pytest.mark.parametrize("second", [{"generate": True, "issuer": "a", "account_name": "b"}, {"key": KEY}, {"url": URL}])
+async def test_write_does_not_replace_a_key(second: dict[str, object]) -> None:
+    node = await totp()
+    await node.ask("update", "totp/keys/a", {"generate": True, "issuer": "a", "account_name": "b", "qr_size": 0})
+    code = await node.ask("read", "totp/code/a")
+    with pytest.raises(AlreadyExists, match="delete it first"):
+        await node.ask("update", "totp/keys/a", second)
+    assert await node.ask("read", "totp/code/a") == code
