@@ -9,9 +9,6 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, resolve_owner, set_owner
 from holdfast.common.gotemplate.values import to_bytes
 
-MODE = 0o644
-"""The default mode of a new file, the same as in Vault Agent."""
-
 
 def write(
     path: Path,
@@ -26,7 +23,7 @@ def write(
 ) -> bool:
     """Make the file contain `text`, and return whether it changed. Raises LocalError.
 
-    mode: the file mode. If None, an existing file keeps its mode.
+    mode: the file mode. If None, an existing file keeps its mode, and a new one gets `_default_mode`.
     user, group: the owner. keeps_owner: where they are empty, an existing file keeps its own, if this process may set
         it. Not for a token, which the user who created the file first could then read.
     backup: keep a copy of the previous content.
@@ -57,7 +54,7 @@ def _write(
     if existing is not None and not stat.S_ISREG(existing.st_mode):
         raise LocalError(f"{path} is not a regular file.", field="destination")
     if mode is None:
-        mode = MODE if existing is None else stat.S_IMODE(existing.st_mode)
+        mode = _default_mode(has_group=owned[1] != -1) if existing is None else stat.S_IMODE(existing.st_mode)
     before = None if existing is None else path.read_bytes()
     if (
         existing is not None
@@ -71,6 +68,16 @@ def _write(
         _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned, inherited)
     _put(path, content, mode, owned, inherited)
     return True
+
+
+def _default_mode(*, has_group: bool) -> int:
+    """Return the mode of a new file: private to its owner, and to a group that the template names.
+
+    In a Kubernetes pod, the application's container usually runs as another user, and the injector sets no mode.
+    """
+    if os.environ.get("KUBERNETES_SERVICE_HOST"):
+        return 0o644
+    return 0o640 if has_group else 0o600
 
 
 def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int], inherited: os.stat_result | None) -> None:

@@ -199,6 +199,7 @@ def connection_variables(config: ClientConfig, *, ca_directory: str, skip_verify
         return {CONTEXT_VARIABLE: config.context}
     variables = {
         "VAULT_ADDR": config.url(config.locate(config.targets[0])),
+        "VAULT_NAMESPACE": config.namespace,
         "VAULT_CACERT": config.ca_file,
         "VAULT_CAPATH": ca_directory,
         "VAULT_CLIENT_CERT": config.client_cert_file,

@@ -53,7 +53,7 @@ class TemplateSettings:
 
     source, contents: the template's file, or its inline text.
     destination, variable: the output file, or the child program's environment variable.
-    mode: the file mode. None keeps an existing file's mode, and uses 0644 for a new file.
+    mode: the file mode. None keeps an existing file's mode, and makes a new file private.
     command: run when the output changes; a string is passed to a shell.
     sandbox: if set, the only directory from which `file` may read.
     denied_functions: patterns of the functions that the template may not call.

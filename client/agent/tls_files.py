@@ -38,7 +38,7 @@ def _digests(config: ClientConfig) -> list[bytes]:
     if config.ca_directory is not None:
         with contextlib.suppress(OSError):
             paths += sorted(config.ca_directory.rglob("*"))
-    return [_digest(path) for path in paths if path is not None]
+    return [_digest(Path(path)) for path in paths if path is not None]
 
 
 def _digest(path: Path) -> bytes:

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from holdfast.client.agent.health import Health
+from holdfast.client.agent.proxy.browsers import explain_web_page
 from holdfast.client.agent.proxy.lease_cache import CachedResponse, LeaseCache
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.agent.proxy.metrics import Metrics
@@ -77,6 +78,9 @@ class Proxy:
             return self._serve_health(request)
         if at.metrics_only:
             return _NOT_FOUND
+        acts_as_agent = own_path.startswith("/agent/") or self._settings.token_mode is not AutoAuthTokenMode.NEVER
+        if acts_as_agent and (why := explain_web_page(request, at)):
+            return rejection(403, why)
         if own_path == "/agent/v1/cache-clear":
             return self._clear(request)
         if own_path == "/agent/v1/quit":

@@ -120,8 +120,21 @@ def _runs(pid: int) -> bool:
         return False
 
 
-def test_new_file_permissions_are_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize(
+    ("service_host", "group", "mode"), [("", "", 0o600), ("", str(os.getgid()), 0o640), ("10.0.0.1", "", 0o644)]
+)
+def test_new_file_is_private_outside_a_pod(
+    service_host: str, group: str, mode: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", service_host)
+    files.write(tmp_path / "new", "secret", group=group)
+    assert (tmp_path / "new").stat().st_mode & 0o777 == mode
+
+
+def test_world_readable_file_is_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     tmp_path.chmod(0o755)
+    (tmp_path / "open").touch()
+    (tmp_path / "open").chmod(0o644)
     text = template(tmp_path / "open", "{{ env `A` }}") + template(tmp_path / "closed", "{{ env `A` }}", perms="0600")
     environment = {"A": "1"}
     agent = Agent(read(text), ClientConfig(token="hfs.t"), environment)
