@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.common.files import save_file
-from holdfast.common.token_helper import find_token_helper
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import HoldfastError, InvalidArgument
@@ -34,6 +33,7 @@ from holdfast.server.config import (
     format_address,
     parse_address,
 )
+from holdfast.server.dev_token import stored_token
 from holdfast.server.join.fields import is_ip
 from holdfast.server.lifecycle import run
 from holdfast.server.telemetry.logging import configure
@@ -42,10 +42,6 @@ LOOPBACK = "127.0.0.1"
 NODE_ID = "dev"
 INIT_TIMEOUT_S = 60.0
 RETRY_S = 0.05
-
-TOKEN_FILE = ".holdfast-token"  # noqa: S105  a file name
-VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
-"""The files in the home folder from which `holdfast`, and `vault` without a token helper, read their token."""
 
 PORTS = range(10_000, 12_000)
 """The range searched for free ports. It is below the ephemeral range, so outgoing connections cannot take a chosen port
@@ -82,7 +78,7 @@ class DevOptions:
 
     listen_address: the API address, host:port. Defaults to `port`, or a free port, on loopback.
     root_token_id: the root token to use instead of a random token.
-    store_token: whether the root token is stored for the commands.
+    store_token: whether the root token is stored for the commands while the node runs.
     kv_v1: whether secret/ is a version 1 key/value engine.
     for_import: whether secret/ stays unused, so that the cluster counts as empty.
     tls_only: whether plain HTTP is rejected.
@@ -106,7 +102,7 @@ class DevOptions:
 
 async def run_dev(options: DevOptions, *, echo: Callable[[str], None]) -> int:
     """Run the development node until Ctrl-C, and return the exit code. echo: prints a message to the user."""
-    with _temporary_folder() as folder:
+    with _temporary_folder() as folder, ExitStack() as cleanup:
         config = node_config(folder, options)
         configure(config.log, node_id=config.node_id)
         ca_file = config.api.tls.ca_file if options.cert_dir is None else _copy_tls(config.api.tls, options.cert_dir)
@@ -115,7 +111,7 @@ async def run_dev(options: DevOptions, *, echo: Callable[[str], None]) -> int:
         async def prepare(handle: Handle) -> None:
             credentials["share"], credentials["root_token"] = await set_up(handle, options)
             if options.store_token:
-                await asyncio.to_thread(_store_token, credentials["root_token"], echo)
+                await asyncio.to_thread(cleanup.enter_context, stored_token(credentials["root_token"], echo))
 
         def print_banner() -> None:
             address = config.api.advertise
@@ -211,22 +207,6 @@ def _copy_tls(tls: TlsFiles, folder: Path) -> str:
     ):
         save_file(folder / name, Path(source).read_bytes(), mode=mode)
     return str(folder.absolute() / "vault-ca.pem")
-
-
-def _store_token(token: str, echo: Callable[[str], None]) -> None:
-    """Store the token where each command reads it. A failure is only reported: a container may have no home folder."""
-    try:
-        home = Path.home()
-        save_file(home / TOKEN_FILE, token.encode(), mode=0o600)
-        helper = find_token_helper(
-            os.environ, home, caution=lambda text: echo(f"  Warning: {text}"), error=HoldfastError
-        )
-        if helper is None:
-            save_file(home / VAULT_TOKEN_FILE, token.encode(), mode=0o600)
-        else:
-            helper.store(token)
-    except (HoldfastError, RuntimeError) as error:  # RuntimeError: the user has no home folder
-        echo(f"  The root token was not stored: {error}")
 
 
 async def set_up(handle: Handle, options: DevOptions) -> tuple[str, str]:

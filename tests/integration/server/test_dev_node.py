@@ -57,6 +57,7 @@ def test_dev_root_token_goes_to_the_token_helper(tmp_path: Path) -> None:
 
 
 def test_dev_root_token_works_immediately_with_and_without_tls(tmp_path: Path) -> None:
+    (tmp_path / ".vault-token").write_text("production")
     address = f"127.0.0.1:{free_ports(1)[0]}"
     with dev_node(tmp_path, "-dev", VAULT_DEV_ROOT_TOKEN_ID="chosen", VAULT_DEV_LISTEN_ADDRESS=address):
         assert first_response(f"http://{address}/v1/auth/token/lookup-self").status_code == 200
@@ -69,6 +70,7 @@ def test_dev_root_token_works_immediately_with_and_without_tls(tmp_path: Path) -
         with Client(ClientConfig.from_environment(printed)) as client:
             accessors = (client.logical.list("auth/token/accessors").data or {})["keys"]
             assert len(accessors) == 1, "the generated token is revoked"
+    assert (tmp_path / ".vault-token").read_text() == "production"
 
 
 def test_dev_tls_accepts_only_tls_and_the_other_flags_apply(tmp_path: Path) -> None:
