@@ -47,6 +47,9 @@ _KEYS: Mapping[str, tuple[_Setting, ...]] = {
 }
 """For each seal type, the settings that identify the key."""
 
+_AES_MECHANISM = re.compile(r"0x0*108[2-8]|422[6-9]|423[0-2]|(CKM_)?AES[_-].+", re.IGNORECASE)
+"""The PKCS#11 mechanisms that encrypt with an AES key, by number or name. The provider uses such a key with AES-GCM."""
+
 
 def read_seals(top: Block) -> dict[str, Any]:
     """Return the section `seal`: this node's credentials, and the keys that wrap the root key."""
@@ -121,6 +124,9 @@ def _read_credentials(block: Block, key: Mapping[str, str]) -> dict[str, Any]:
         entry = _read_secret(block, "pin", "VAULT_HSM_PIN") | {"module": block.text("lib", override="VAULT_HSM_LIB")}
         if not entry["module"]:
             block.reject("lib", "missing")
+        mechanism = block.text("mechanism", override="VAULT_HSM_MECHANISM")
+        if mechanism and not _AES_MECHANISM.fullmatch(mechanism):
+            block.reject("mechanism", "only an AES key is supported: name one in key_label, and remove this setting")
     # The node uses plain HTTP only for an address in its own configuration.
     entry |= {name: key[name] for name in ("address", "endpoint") if key.get(name, "").startswith("http://")}
     return {name: value for name, value in entry.items() if value}

@@ -32,7 +32,7 @@ IGNORED: Mapping[str, str] = {
     "storage.autopilot_*": "configure autopilot through sys/storage/raft/autopilot/configuration",
     "retry_join.leader_c* retry_join.auto_join_*": "nodes authenticate each other on the cluster port",
     "seal.priority": "seals are tried in the order of the file",
-    "seal.hmac_* seal.mechanism": "the key encrypts and authenticates with AES-GCM",
+    "seal.hmac_*": "the key encrypts and authenticates with AES-GCM",
     "seal.generate_key": "the key must exist",
     "*.disable_mlock *.disable_cache *.disable_clustering": "it has no effect in this block, as in Vault",
 }

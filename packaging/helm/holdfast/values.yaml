@@ -1,6 +1,6 @@
 # See docs/operations/kubernetes.md.
 
-strict: false  # fail instead of warning if a value is unknown or cannot take effect
+strict: true  # a value that is unknown or cannot take effect is an error; false makes it a warning
 
 image:
   repository: ""  # required: build packaging/Containerfile and push it to your registry

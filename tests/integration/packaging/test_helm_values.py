@@ -124,24 +124,23 @@ def test_settings_are_not_expanded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert yaml.safe_load(text)["audit"] == audit
 
 
-def test_ignored_values_warn_or_fail_when_strict() -> None:
+def test_ignored_values_fail_unless_strict_is_off() -> None:
     ignored = {"autounseal": {"type": "age"}, "storage": {"sise": 1}, "ingress": {"enabled": True}}
     values = OWN_CERTIFICATE | ignored | {"global": {"a": "b"}, "resources": {"limits": {"cpu": 1}}}
-    notes = helm("install", "--dry-run=client", values=values)
+    notes = helm("install", "--dry-run=client", values=values | {"strict": False})
     assert re.findall(r"(?m)^WARNING: (\S+)", notes) == ["autounseal", "storage.sise", "ingress.enabled"]
     assert re.search(r"holdfast/WARNING: \|\s+autounseal", notes)
     with pytest.raises(HelmError, match=r"autounseal .*\nstorage\.sise .*\ningress\.enabled"):
-        render(values | {"strict": True})
+        render(values)
 
 
-def test_strict_rejects_self_initialization_without_auto_unseal() -> None:
-    strict = OWN_CERTIFICATE | {"strict": True}
+def test_self_initialization_without_auto_unseal_is_rejected() -> None:
     section = {"initialize": {"pgp_keys": ["a"], "requests": [{"name": "a", "path": "a"}]}}
     for values in (section, {"config": section}):
         with pytest.raises(HelmError, match="without autoUnseal"):
-            render(strict | values)
+            render(OWN_CERTIFICATE | values)
     seal = {"on_quorum_return": "auto", "provider_keys": {"file": {}}}
-    assert render(strict | section | {"config": {"seal": seal}})
+    assert render(OWN_CERTIFICATE | section | {"config": {"seal": seal}})
 
 
 def leaves(keys: dict[str, Any]) -> Iterator[tuple[str, ...]]:
@@ -197,7 +196,6 @@ def test_documented_values_are_valid(monkeypatch: pytest.MonkeyPatch) -> None:
     values: dict[str, Any] = {}
     for block in re.findall(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/operations/kubernetes.md").read_text()):
         values |= yaml.safe_load(block)
-    assert values["strict"]
     assert (
         yaml.safe_load(run_check(render(values | OWN_CERTIFICATE), monkeypatch))["initialize"] == values["initialize"]
     )

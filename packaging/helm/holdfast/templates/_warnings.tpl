@@ -53,7 +53,7 @@ The certificate lacks {{ $missing }} (from tls.extraDnsNames or a route), and it
 {{- $unknown := include "holdfast.unknownKeys" (list $values (.Files.Get "files/keys.yaml" | fromYaml) "") -}}
 {{- $warnings := print $unknown (include "holdfast.ineffectiveValues" .) -}}
 {{- if and $warnings .Values.strict -}}
-{{- fail (print "strict is set, and some values would be ignored:" $warnings) -}}
+{{- fail (print "some values would be ignored. Correct them, or set strict=false:" $warnings) -}}
 {{- end -}}
 {{ trim $warnings }}
 {{- end -}}

@@ -433,3 +433,12 @@ def test_conversion_without_auto_unseal_says_that_nodes_seal_themselves(
     result = CliRunner().invoke(config_commands, ["convert", str(tmp_path / "vault.hcl"), "--output", "-"])
     assert result.exit_code == 0
     assert ("seals itself" in result.output) == is_told
+
+
+def test_pkcs11_seal_needs_an_aes_mechanism() -> None:
+    seal = 'seal "pkcs11" {{ lib = "/lib.so" token_label = "t" key_label = "k" pin = "1" mechanism = "{}" }}'
+    for mechanism in ("0x1087", "0x1085", "CKM_AES_GCM"):
+        assert read(CHART + seal.format(mechanism)).seal.provider_keys
+    for mechanism in ("0x0009", "0x0001", "CKM_RSA_PKCS_OAEP"):
+        with pytest.raises(ConfigError, match=r"mechanism.*AES key"):
+            read(CHART + seal.format(mechanism))
