@@ -62,7 +62,7 @@ class ClientConfig:
         `http://host:port` connects without TLS. The first is used until it fails. Calls about one node (seal status,
         unseal, seal, health) always go to the first.
     token: sent with every call; omitted from repr.
-    ca_file: the cluster's CA certificate (PEM), or None for the system's CAs and gRPC's public ones.
+    ca_file: the path of the cluster's CA certificate (PEM), or None for the system's CAs and gRPC's public ones.
     ca_data: CA certificates as PEM text, used if `ca_file` is None.
     client_cert_file, client_key_file: the client certificate and its key (PEM); set both or neither.
     tls_server_name: the name to verify in the nodes' certificates instead of the host in the address.
@@ -86,9 +86,9 @@ class ClientConfig:
 
     addresses: str | Sequence[str] = (DEFAULT_ADDRESS,)
     token: str = field(default="", repr=False)
-    ca_file: Path | None = None
-    client_cert_file: Path | None = None
-    client_key_file: Path | None = None
+    ca_file: Path | str | None = None
+    client_cert_file: Path | str | None = None
+    client_key_file: Path | str | None = None
     tls_server_name: str = ""
     namespace: str = ""
     wrap_ttl_s: float = 0
@@ -120,6 +120,10 @@ class ClientConfig:
         if self.ports is not None and parsed != (self.ports.target,):
             object.__setattr__(self, "ports", None)
         object.__setattr__(self, "token", checked_token(self.token) if self.token else "")
+        for name in ("ca_file", "client_cert_file", "client_key_file"):
+            if (file := getattr(self, name)) == "":
+                raise LocalError(f"{name} is empty; name a file, or pass None.", field=name)
+            object.__setattr__(self, name, file and Path(file))
         if (self.client_cert_file is None) != (self.client_key_file is None):
             raise LocalError(
                 "the client certificate and its key must be set together; set both or neither.",

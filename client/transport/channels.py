@@ -77,11 +77,11 @@ def options(config: ClientConfig) -> list[tuple[str, Any]]:
     return chosen
 
 
-def _read(path: Path | None, what: str, holds: bytes) -> bytes | None:
+def _read(path: Path | str | None, what: str, holds: bytes) -> bytes | None:
     if path is None:
         return None
     try:
-        content = path.read_bytes()
+        content = Path(path).read_bytes()
     except OSError as problem:
         raise LocalError(f"cannot read {what} {path}: {problem.strerror}.", field="tls") from None
     if b"-----BEGIN " not in content:

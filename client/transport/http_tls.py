@@ -2,6 +2,7 @@
 
 import contextlib
 import ssl
+from pathlib import Path
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
@@ -15,7 +16,7 @@ def tls_context(config: ClientConfig, *, verify: bool = True) -> ssl.SSLContext:
     try:
         data = config.ca_data
         if config.ca_file is not None:
-            data = decode_text(config.ca_file.read_bytes(), config.ca_file, LocalError)
+            data = decode_text(Path(config.ca_file).read_bytes(), config.ca_file, LocalError)
         context = client_context(cadata=data or " ") if data or config.ca_file else default_context()
         if config.client_cert_file is not None:
             context.load_cert_chain(config.client_cert_file, config.client_key_file)

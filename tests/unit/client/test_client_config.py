@@ -158,3 +158,12 @@ def test_ca_precedence_is_file_then_pem_then_directory(tmp_path: Path) -> None:
 def test_only_an_http_address_is_used_without_tls() -> None:
     config = replace(ClientConfig(addresses="HTTP://a:1/,https://b:2,c:3,http://c:3"), token="t")
     assert [config.url(target) for target in config.targets] == ["http://a:1", "https://b:2", "https://c:3"]
+
+
+def test_tls_files_may_be_strings() -> None:
+    config = ClientConfig(ca_file="ca.crt", client_cert_file="me.crt", client_key_file="me.key")
+    assert config == ClientConfig(
+        ca_file=Path("ca.crt"), client_cert_file=Path("me.crt"), client_key_file=Path("me.key")
+    )
+    with pytest.raises(LocalError, match="ca_file is empty"):
+        ClientConfig(ca_file="")
