@@ -327,5 +327,8 @@ ENGINE_FAILURE = "engine_failure"
 DENIED_BY_POLICIES: Mapping[str, str] = {"denied_by": "policies"}
 """The details of a PermissionDenied that another policy would resolve, unlike a lockout or a missing MFA code."""
 
+MOUNT_GONE: Mapping[str, str] = {"kind": "mount_gone"}
+"""The details of a FailedPrecondition for a read of secrets that exist, but at another path or in another cluster."""
+
 NO_ROUTE: Mapping[str, str] = {"missing": "route"}
 """The details that distinguish a NotFound for an unknown route from one for missing data."""

@@ -117,6 +117,11 @@ class SharedWrites:
         return not (self._receiver.progress.primary_fenced or self._is_above_primary_level)
 
     @property
+    def is_filtered(self) -> bool:
+        """False if this secondary certainly has no paths filter."""
+        return self._state_tracker.is_filtered
+
+    @property
     def _is_above_primary_level(self) -> bool:
         return self._raft.state.feature_level > self._receiver.progress.primary_level
 

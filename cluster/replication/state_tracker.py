@@ -33,6 +33,8 @@ class ReplicationStateTracker:
         """The revision of the replication state record; 0 if it does not exist."""
         self.filters: Mapping[str, Filter] = {}
         """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
+        self.is_filtered = False
+        """Whether this cluster is a secondary whose primary has, or once had, a paths filter for it."""
         self.whole = True
         """Whether the data is consistent. False only on a secondary during a full copy from its primary."""
         self.incomplete_ranges: tuple[KeyRange, ...] | None = ()
@@ -90,6 +92,7 @@ class ReplicationStateTracker:
     def _poll(self) -> None:
         record = self._raft.state.get(BOOKMARK_KEY) if self.secondary else None
         bookmark = None if record is None else decode(record.value, Bookmark)
+        self.is_filtered = bookmark is not None and bool(bookmark.extent)
         self.whole = bookmark is None or bookmark.whole
         self.incomplete_ranges = () if bookmark is None or bookmark.whole else bookmark.incomplete_ranges
 

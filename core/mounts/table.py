@@ -142,6 +142,10 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Where a transit mount was before (`moved_keys.py`). Releases up to 0.4.0 did not set it."""
     local_aliases: bool = False
     """Each cluster has its own entity aliases for this local auth mount."""
+    vacated_paths: tuple[str, ...] = ()
+    """The paths that a KV mount has left, and that nobody has reused or disabled since (`moved_secrets.py`)."""
+    was_unversioned: bool = False
+    """A KV mount was upgraded to version 2, which changed the paths of its secrets."""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""
@@ -210,6 +214,11 @@ class MountTable:
     def with_former_paths(self) -> Mapping[str, Mount]:
         """The mounts that have former paths, by their current path."""
         return {path: mount for path, mount in self._mounts.items() if mount.former_paths}
+
+    @cached_property
+    def vacated_paths(self) -> tuple[str, ...]:
+        """The vacated paths of all mounts."""
+        return tuple(path for mount in self._mounts.values() for path in mount.vacated_paths)
 
     @property
     def mounts(self) -> Mapping[str, Mount]:

@@ -20,6 +20,11 @@ class Primary(Protocol):
         """False if the primary is known to be fenced, or at a lower feature level."""
         ...
 
+    @property
+    def is_filtered(self) -> bool:
+        """False if this secondary certainly has no paths filter."""
+        ...
+
     async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
         """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
         FailedPrecondition if the paths filter excludes the mount with this physical prefix."""

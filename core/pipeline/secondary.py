@@ -13,6 +13,7 @@ from dataclasses import dataclass
 import msgspec
 
 from holdfast.core import tokens
+from holdfast.core.mounts.moved_secrets import gone, may_be_excluded
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, CallKind, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
@@ -23,6 +24,7 @@ from holdfast.core.request import Operation, Response
 from holdfast.core.tokens import AuthenticatedToken, global_store, store
 from holdfast.proto.errors import (
     NO_ROUTE,
+    FailedPrecondition,
     Fatal,
     HoldfastError,
     InvalidArgument,
@@ -68,12 +70,31 @@ class SecondaryWrites:
         If the primary is unreachable, the rejection is returned unconfirmed. NotFound is the exception and always
         requires catching up, because clients take it as proof that there is nothing left to delete.
         """
+        if isinstance(error, NotFound) and not admitted.context.operation.writes:
+            await self._confirm_missing_secret(write, admitted)
         if self.primary is None or admitted.is_public or not _needs_confirmation(write, admitted):
             return
         if isinstance(error, Unauthenticated | PermissionDenied | Unavailable | OutcomeUnknown | Fatal):
             return
         if self.primary.reachable or isinstance(error, NotFound):
             await self._catch_up(write)
+
+    async def _confirm_missing_secret(self, write: Write, admitted: Admitted) -> None:
+        """Raise unless a read found nothing because nothing exists. Only the primary knows what a filter excludes."""
+        primary, txn = self.primary, admitted.target.txn
+        if primary is None or not primary.is_filtered or write.caught_up:
+            return
+        if not await may_be_excluded(txn, admitted.route):
+            return
+        if not primary.reachable:
+            raise Unavailable(
+                "this secondary has no data for the mount, and cannot ask its primary whether a paths filter excludes"
+                " it: retry, or read from the primary"
+            )
+        try:
+            await self._catch_up(write, txn.physical(admitted.route.view_prefix))
+        except FailedPrecondition:
+            raise gone("the paths filter of this secondary excludes the mount: read from the primary") from None
 
     async def confirm_missing_route(self, write: Write, error: NotFound) -> None:
         """Catch up with the primary before rejecting a write to a mount or namespace that this secondary lacks."""

@@ -9,6 +9,7 @@ from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.audit.reads import BatchAudit
 from holdfast.core.deadline import Deadline
 from holdfast.core.fairness.budget import READS, SMALL_BYTES, current_account
+from holdfast.core.mounts.moved_secrets import may_be_excluded
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Target
 from holdfast.core.pipeline.contexts import run_handler
@@ -246,7 +247,13 @@ class ReadPath:
         call.trail.decided(at=admitted.context.now)
         if (account := current_account()) is not None and account.full_pool is not None:
             account.full_pool.reject()  # saves reading the rest of a batch
-        response = await _run_read(admitted)
+        try:
+            response = await _run_read(admitted)
+        except NotFound:
+            may_be_secondary = call.is_remote or self.intake.role().is_secondary  # a worker does not know the role
+            if may_be_secondary and await may_be_excluded(txn, admitted.route):
+                raise MustWrite from None  # only the leader can ask the primary
+            raise
         if account is not None and (size := txn.held_bytes) > SMALL_BYTES:
             await account.hold(READS, _RESPONSE_COPIES * min(size, _RESPONSE_BYTES_MAX))
         return response

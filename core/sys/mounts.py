@@ -20,6 +20,7 @@ from holdfast.core.managed_keys.grants import Grants
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
 from holdfast.core.mounts.moved_keys import former_paths_after_move
+from holdfast.core.mounts.moved_secrets import release_vacated, vacate
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.purge_protection import PROTECTED, is_mount_protected
 from holdfast.core.mounts.scope import Scope
@@ -74,6 +75,7 @@ from holdfast.proto.errors import (
     NotFound,
     PermissionDenied,
 )
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of
 
@@ -297,12 +299,16 @@ class MountsEngine:
         if managed_keys is not None and self._grants is not None:
             previous = table.mounts[path].config.allowed_managed_keys if settings else ()
             mount, not_granted = await self._grants.apply(ctx, view, mount, previous)
-        record = await _encode_table(ctx.scope, view, {**table.mounts, path: mount})
+        is_upgrade = settings and _enables_versioning(table.mounts[path], mount)
+        if is_upgrade and await view.feature_level() >= FeatureLevel.V0_10:
+            mount = msgspec.structs.replace(mount, was_unversioned=True)
+        others = table.mounts if settings else release_vacated(table.mounts, path)
+        record = await _encode_table(ctx.scope, view, {**others, path: mount})
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
         follow_up = None if mount.plugin is None else partial(self._start_binary, mount)
         warnings = () if settings else _ignored_at_creation(ctx)
-        if settings and isinstance(view, View) and _enables_versioning(table.mounts[path], mount):
+        if is_upgrade and isinstance(view, View):
             warnings = tuple(await copy_rules_for_versioning(ctx, transaction_of(view), path, mount))
         version = ctx.data["plugin_version"] if settings else _plugin_version(ctx)
         return Response(follow_up=follow_up, warnings=(*warnings, *not_granted, *_warn_of_pin(version, mount)))
@@ -546,6 +552,8 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
     _checked_kind(ctx, path)
     table = await mount_table_in(view)
     mount = table.mounts.get(path)
+    if mount is None and path in table.vacated_paths:
+        view.put(MOUNTS_NAME, await _encode_table(ctx.scope, view, release_vacated(table.mounts, path)))
     if unmounter is None:
         if mount is not None:
             await _drop(view, table, ctx.scope, mount)
@@ -600,7 +608,9 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     _check_path_available(MountTable(mounts), target)
     former_paths = former_paths_after_move(mount, source, target)
     moved = msgspec.structs.replace(mount, unused=False, was_moved=True, former_paths=former_paths)
-    view.put(MOUNTS_NAME, await _encode_table(ctx.scope, view, {**mounts, target: moved}))
+    if await view.feature_level() >= FeatureLevel.V0_10:
+        moved = vacate(moved, source)
+    view.put(MOUNTS_NAME, await _encode_table(ctx.scope, view, release_vacated({**mounts, target: moved}, target)))
     warnings = []
     if isinstance(view, View):  # there are no rules or policies outside a node
         warnings += await copy_rules(ctx, transaction_of(view), source, target)

@@ -16,6 +16,7 @@ from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultRespon
 from holdfast.gateways.vault.wrapping import TAKES_WRAPPING_TOKEN
 from holdfast.proto.errors import (
     LOGIN_METHOD,
+    MOUNT_GONE,
     NO_ROUTE,
     AlreadyExists,
     AlreadyInitialized,
@@ -152,6 +153,8 @@ def error_response(error: HoldfastError, route: ResolvedRoute, method: str = "GE
     for cls, methods, routes in _NO_OP_SUCCESSES:
         if type(error) is cls and not error.details and method in methods and route in routes:
             return NO_CONTENT
+    if error.details == MOUNT_GONE:
+        return VaultResponse(410, encoded({"errors": [error.message]}), (_error_header(error),))
     writes = method in WRITING
     phrase, status = _find_vault_phrase(error, route, writes=writes)
     status = failure_status(error, route) or status

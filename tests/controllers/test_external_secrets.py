@@ -338,23 +338,24 @@ def test_refreshes_leave_no_tokens(rig: Rig) -> None:
 
 
 def test_a_deletion_in_holdfast_deletes_the_secrets(rig: Rig, synced: Synced) -> None:
-    rig.holdfast.call("DELETE", f"secret/data/{synced.folder}/a")
-    expected = {"data": 0, "extract": 0, "find": 1}
-    wait_for(lambda: {way: len(keys) for way, keys in synced.read().items()} == expected, "the keys are deleted")
+    """This test also shows that `never_missing` can fail."""
 
-
-def test_a_moved_mount_deletes_the_secrets(rig: Rig, synced: Synced) -> None:
-    """This test and the next also show that `never_missing` can fail."""
-
-    def move_and_return() -> None:
-        rig.run("holdfast secrets move secret moved")
-        try:
-            wait_for(lambda: not any(synced.read().values()), "the Secrets are deleted")
-        finally:
-            rig.run("holdfast secrets move moved secret")
+    def delete_and_wait() -> None:
+        rig.holdfast.call("DELETE", f"secret/data/{synced.folder}/a")
+        expected = {"data": 0, "extract": 0, "find": 1}
+        wait_for(lambda: {way: len(keys) for way, keys in synced.read().items()} == expected, "the keys are deleted")
 
     with pytest.raises(AssertionError, match="a pod responded with 404"), never_missing(synced, rig.holdfast):
-        move_and_return()
+        delete_and_wait()
+
+
+def test_a_moved_mount_keeps_the_secrets(rig: Rig, synced: Synced) -> None:
+    with never_missing(synced, rig.holdfast):
+        rig.run("holdfast secrets move secret moved")
+        try:
+            synced.wait_for_failure()
+        finally:
+            rig.run("holdfast secrets move moved secret")
     synced.wait_for_value("first")
 
 

@@ -89,6 +89,14 @@ the login. | Compatibility: the ID token alone is accepted. |
 | [Tokens](../concepts/tokens.md#token-roles) | `*` in `disallowed_policies` is a wildcard, and choosing a token's \
 `id` needs the root policy. | Security: a mistaken pattern still restricts, and a chosen ID may be guessable. |
 | [LDAP](../secrets-engines/ldap.md) | A library account's password is set at check-out. | Security: it is not stored. |
+| [TOTP](../secrets-engines/totp.md) | A write cannot replace a key with another one. \
+| Security: the first key could not be recovered. |
+| [Mounts](../secrets-engines/README.md) | A read of a KV mount's old path gets 410 after a move or an upgrade to \
+version 2. Vault responds with 404. | Security: External Secrets would delete its copies. |
+| [Userpass](../auth-methods/userpass.md) | A final newline is not part of a password. \
+| Compatibility: a password that was set through a pipe can be typed. |
+| [Agent](agent.md) | A template's new file is private outside a Kubernetes pod, and the proxy rejects requests of web \
+pages. | Security: Vault Agent creates it with mode 0644, and lends its token to a page. |
 | [Audit log](../operations/audit.md) | More values are hashed, and `error` is a fixed phrase. \
 | Security: no secret becomes readable. |
 | [Paths](vault-api.md) | A change whose path has an empty segment is rejected instead of redirected, and tuning needs \

@@ -109,10 +109,14 @@ def test_performance_secondary_uses_own_tokens_and_forwards_writes(
         def gone() -> bool:
             try:
                 return here.logical.read("hidden/data/x").data is None
-            except errors.NotFound:
-                return True
+            except errors.FailedPrecondition as error:
+                return error.details == errors.MOUNT_GONE
 
-        eventually(gone, "what is filtered out is gone")
+        eventually(gone, "what is filtered out is gone, but does not look deleted")
+        there.logical.write("sys/mounts/empty", {"type": "kv"})
+        eventually(lambda: "empty/" in here.logical.read("sys/mounts").data, "a new mount arrives")
+        with pytest.raises(errors.NotFound):
+            here.logical.read("empty/data/x")
         with pytest.raises(errors.FailedPrecondition, match="paths filter"):
             here.logical.delete("sys/mounts/hidden")
         report = here.logical.write(f"{base}/secondary/promote", {"dry_run": True}).data
