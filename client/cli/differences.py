@@ -101,6 +101,11 @@ class Difference(enum.Enum):
         " empty list in JSON is `{}`",
         "exits with 0 and 2, and prints no `{}`",
     )
+    NEGATIVE_RESULT = Behaviors(
+        "negative results",
+        "exits with 0 if `write` gets `valid: false`, or if `kv get` finds a deleted or destroyed version",
+        "prints the response, and exits with 2",
+    )
     TOKEN_CREATION = Behaviors(
         "`token create`",
         "sends every parameter, also with its default. `-orphan` needs `sudo` on `auth/token/create`",

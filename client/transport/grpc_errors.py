@@ -244,7 +244,8 @@ def _no_connection(text: str, address: str) -> Failure:
     if any(phrase in words for phrase in _NOT_CONNECTED):
         error = errors.Unavailable(
             f"{address} could not be reached, or did not complete the TLS handshake. {where} Port 8201 is for"
-            " nodes; clients use 8200.",
+            " nodes; clients use 8200. A load balancer has no node to use while all are sealed: run `holdfast status`"
+            " with a node's own -address.",
             details=details,
         )
         return Failure(error, may_have_applied=False)

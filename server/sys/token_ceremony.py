@@ -22,9 +22,9 @@ SHARE = Text(
     required=True,
     secret=True,
     bytes_max=SHARE_CHARS_MAX,
-    pattern="[ -~]+",
-    rule="a key share, as printed by init or rekey",
 )
+"""It has no pattern, because `shares.decode` ignores surrounding white space, and explains any other mistake."""
+
 NONCE = Text(
     "The operation's nonce, as shown in its status.",
     required=True,

@@ -17,7 +17,7 @@ from holdfast.client.cli.output.errors import reading
 from holdfast.client.cli.output.formats import pairs
 from holdfast.client.cli.output.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.results import LogicalResponse
@@ -69,7 +69,8 @@ def _print_body(app: App, path: str, parameters: dict[str, Any]) -> None:
 def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -> None:  # noqa: FBT001
     """Write data to an API path.
 
-    Data arguments have the same syntax as in `holdfast kv put`.
+    Data arguments have the same syntax as in `holdfast kv put`. `holdfast write` exits with 2 if the response says that
+    a signature or a code is not valid.
 
     \b
     Examples:
@@ -83,6 +84,16 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
     with logical_dialect(app).connect(path, "put") as client:
         response = client.logical.write(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Written.", vault=f"Success! Data written to: {path.strip('/')}")
+    if not app.follows(Difference.NEGATIVE_RESULT) and _is_failed_verification(response.data or {}):
+        raise FailedPrecondition("the verification failed: what was checked is not valid.")
+
+
+def _is_failed_verification(data: dict[str, Any]) -> bool:
+    """Return whether a response, or an item of its batch, says that a signature, a code or a token is not valid."""
+    batch = data.get("batch_results")
+    results = [data, *(batch if isinstance(batch, list) else ())]
+    is_inactive = str(data.get("body")).startswith('{"active":false')  # an identity token's introspection, as raw JSON
+    return is_inactive or any(isinstance(result, dict) and result.get("valid") is False for result in results)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)

@@ -15,17 +15,11 @@ import click
 from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.agent.schedule import Backoff, Settling
 from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.commands.run_environment import program_environment
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.paths import locate
 from holdfast.client.cli.kv.requests import SecretLocation
-from holdfast.client.config import (
-    CONTEXT_VARIABLE,
-    RUN_CONTEXT_VARIABLE,
-    RUN_IGNORED_VARIABLE,
-    RUN_NAMESPACE_VARIABLE,
-    VARIABLE_PREFIXES,
-)
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT, keep_token
 from holdfast.client.system import programs, require_unix, signals
@@ -105,6 +99,7 @@ def run(
 
     A variable set to holdfast://PATH#FIELD is replaced by that field's value, so such settings are safe to share.
     Leases, such as those of database credentials, are renewed while the program runs. The exit code is the program's.
+    The program inherits -namespace, -address and the TLS files as VAULT_NAMESPACE, VAULT_ADDR, VAULT_CACERT and so on.
 
     \b
     Examples:
@@ -127,7 +122,7 @@ def run(
         )
     from holdfast.client.agent.secrets import Secrets
 
-    context_variables = _pass_on_context(app)
+    environment = program_environment(app)
     with app.quiet_client() as client:
         places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in bindings)}
         news = threading.Event()
@@ -142,44 +137,16 @@ def run(
         )
 
         def read() -> dict[str, str]:
-            return context_variables | _read(secrets, places, bindings)
+            return environment | _read(secrets, places, bindings)
 
         variables = read()
         if notify:
             ServiceManager(app.environment.get(NOTIFY_SOCKET, "")).notify_ready()
         if on_change == "ignore" and not secrets.leased:
             client.close()
-            _exec(command, {**app.environment, **variables})
+            _exec(command, variables)
         threading.Thread(target=keep_token, args=(client, partial(_warn, app)), daemon=True).start()
         return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
-
-
-def _pass_on_context(app: App) -> dict[str, str]:
-    """Return the variables with which the program's own `holdfast` commands keep this context and namespace.
-
-    The namespace is passed as it was typed, so that a command that changes something can report a doubtful one.
-    """
-    if app.context is None:
-        return {}
-    from holdfast.client.contexts.selection import list_empty_selectors
-
-    _warn_of_overriding_variable(app, app.context.name)
-    _, namespace = app.find_typed_namespace() or ("", app.config().namespace or "root")
-    variables = {RUN_CONTEXT_VARIABLE: app.context.name, RUN_NAMESPACE_VARIABLE: namespace}
-    if "context" in app.settings and (ignored := list_empty_selectors(app.environment)):
-        variables[RUN_IGNORED_VARIABLE] = ",".join(ignored)
-    return variables
-
-
-def _warn_of_overriding_variable(app: App, context: str) -> None:
-    """Name the variable that outranks the context in the program's own commands, if there is one."""
-    names = (CONTEXT_VARIABLE, *(f"{prefix}_ADDR" for prefix in VARIABLE_PREFIXES))
-    values = {name: value for name in names if (value := app.environment.get(name, "").strip())}
-    if not values or values.get(CONTEXT_VARIABLE) == context:
-        return
-    name = next(iter(values))
-    target = f"the context {values[name]}" if name == CONTEXT_VARIABLE else f"that address, not the context {context}"
-    app.caution(f"{name} is set, so the program's own `holdfast` commands use {target}.")
 
 
 def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:
@@ -265,7 +232,7 @@ class _Supervisor:
 
     A separate thread contacts the cluster, so that neither signals nor the program's exit wait for a response.
 
-    _variables: the latest known values.
+    _variables: the program's environment, with the latest known values.
     _wakeup: set when the variables changed or the program exited.
     _problem: the last warning about a failed read.
     _replacing: whether no program is currently running to receive a signal.
@@ -340,7 +307,7 @@ class _Supervisor:
             held.append(self._ended)
         try:
             with signals.ignoring(self._ignored):
-                self._process = process = programs.start(self._command, {**self._app.environment, **variables})
+                self._process = process = programs.start(self._command, variables)
         except OSError as error:
             raise LocalError(f"cannot run {self._command[0]}: {error.strerror}.", field="command") from None
         with contextlib.suppress(WatcherGone, OSError):  # some sandboxes have no pidfds

@@ -22,6 +22,9 @@ _KEYWORDS = {
 _MISPLACED_SPACE = re.compile(r"(?:^ *-?|:)\xa0", re.MULTILINE)
 """A no-break space as indentation or as a separator, as in text that was copied from a web page."""
 
+_HASH_VALUE = re.compile(r"[ \t]*#[^ \t\n]")
+"""A comment in place of a value that is more likely the value, as in `password: #abc123`."""
+
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _STRING_TAG, _FLOAT_TAG = "tag:yaml.org,2002:str", "tag:yaml.org,2002:float"
 
@@ -30,6 +33,7 @@ _NEEDS_ESCAPE = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff\ufff
 
 _UNSUPPORTED = "anchors, aliases, merges and tags are not supported. Quote a value that begins with &, * or !"
 _NO_BREAK_SPACE = "a no-break space is used where YAML needs a space. Replace it, or quote the text"
+_COMMENT = 'quote a value that begins with "#". For an empty value, write ""'
 _INVALID = "invalid YAML. Use spaces instead of tabs, check the indentation, and quote values with punctuation"
 
 
@@ -81,6 +85,8 @@ class _Reader:
             text = self._read_text(event)
             if event.style or event.tag:
                 return text
+            if not text and _HASH_VALUE.match(self._text, event.end_mark.index):
+                raise self._error(event, _COMMENT)
             return json_codec.loads(text) if _LITERAL.fullmatch(text) else _KEYWORDS.get(text, text)
         if event.anchor or event.tag:
             raise self._error(event, _UNSUPPORTED)

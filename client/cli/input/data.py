@@ -28,12 +28,14 @@ class ParsedData:
 
     exposed: keys that look secret and whose values were on the command line.
     marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
+    echoed: keys whose values are one line from standard input with a final newline, as `echo` writes it.
     notes: how values in files were interpreted, such as which keys had references.
     """
 
     fields: dict[str, Any] = field(repr=False)
     exposed: tuple[str, ...] = ()
     marked: tuple[str, ...] = ()
+    echoed: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 
 
@@ -57,6 +59,7 @@ def parse_data(
     fields: dict[str, Any] = {}
     exposed: list[str] = []
     marked: list[str] = []
+    echoed: list[str] = []
     notes: list[str] = []
     repeated: dict[str, list[Any]] = {}
     check_not_split(arguments)
@@ -83,12 +86,16 @@ def parse_data(
                 exposed.append(key)
             if text.startswith(MARK):
                 marked.append(key)
+            if value == "-" and text.endswith("\n") and text.count("\n") == 1:
+                echoed.append(key)
             if files_override and key in fields:
                 earlier = fields.pop(key)
                 repeated[key] = earlier if isinstance(earlier, list) else [earlier]
             repeated.setdefault(key, []).append(text)
     _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
-    return ParsedData(fields, exposed=tuple(dict.fromkeys(exposed)), marked=tuple(marked), notes=tuple(notes))
+    return ParsedData(
+        fields, exposed=tuple(dict.fromkeys(exposed)), marked=tuple(marked), echoed=tuple(echoed), notes=tuple(notes)
+    )
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:

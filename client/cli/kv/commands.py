@@ -10,6 +10,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.dialects.kv import kv_dialect
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import field_option, mount_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.paths import PathUse
@@ -118,7 +119,7 @@ def put(
             raise LocalError("-binary supplies the whole secret. Omit the other data.", field="binary")
         fields = read_binary(binary)
     elif data:
-        fields = app.data(data, input_format).fields
+        fields = _parse_secret(app, data, input_format)
     else:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     secret.put(fields, _given(options), field)
@@ -158,7 +159,7 @@ def patch(
       holdfast kv patch -remove-data=old_password secret/myapp/db
     """
     secret = kv_dialect(app, PathUse.CHANGE, mount, path)
-    fields = app.data(data, input_format).fields
+    fields = _parse_secret(app, data, input_format)
     if both := sorted(set(fields) & set(remove_data)):
         raise LocalError(f"the key {both[0]!r} is both set and removed.", field="data")
     fields.update(dict.fromkeys(remove_data))
@@ -341,6 +342,14 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
       holdfast kv rollback -version=2 secret/myapp/db
     """
     kv_dialect(app, PathUse.CHANGE, mount, path).rollback(version, field)
+
+
+def _parse_secret(app: App, arguments: tuple[str, ...], file_format: str | None) -> dict[str, Any]:
+    """Return a secret's data, and point out a final newline that was probably not meant."""
+    parsed = app.data(arguments, file_format)
+    for key in () if app.follows(Difference.OUTPUT) else parsed.echoed:
+        app.caution(f"the value of {key} is stored with its final newline. To omit it, pipe from `printf %s`.")
+    return parsed.fields
 
 
 def _given(options: Mapping[str, Any]) -> dict[str, Any]:

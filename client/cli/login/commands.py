@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 import click
@@ -19,6 +20,7 @@ from holdfast.client.cli.vault.settings import token_store
 from holdfast.client.config import checked_token, lookup, write_token_file
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
+from holdfast.common.passwords import without_final_newline
 from holdfast.proto.errors import LOGIN_METHOD, NotFound, Unauthenticated
 
 METHODS = (
@@ -187,8 +189,23 @@ def _prompt_passcode(method: str) -> str:
     return hidden(f"MFA passcode for {method} (will be hidden): ")
 
 
+def _by_userpass(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
+    """Log in like `_by_password`. If that fails, try the password with its final newline, which its hash may have."""
+    exact = _parse_exactly(app, arguments, ("username", "password"))
+    parameters = {name: without_final_newline(value) for name, value in exact.items()}
+    try:
+        return _send_password(app, parameters, path)
+    except Unauthenticated:
+        if exact.get("password") == parameters.get("password"):
+            raise
+    return _send_password(app, parameters | {"password": exact["password"]}, path)
+
+
 def _by_password(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    parameters = _parse_parameters(app, arguments, ("username", "password"))
+    return _send_password(app, _parse_parameters(app, arguments, ("username", "password")), path)
+
+
+def _send_password(app: App, parameters: Mapping[str, str], path: str) -> LogicalResponse:
     username = parameters.get("username") or _prompt(app, "User name")
     password = parameters.get("password") or hidden("Password (will be hidden): ")
     with app.client(token="", wrap_ttl_s=app.login_wrap_ttl_s) as client:
@@ -261,7 +278,7 @@ def _by_browser(app: App, arguments: tuple[str, ...], path: str) -> LogicalRespo
 
 
 _LOGIN_BY_METHOD = {
-    "userpass": _by_password,
+    "userpass": _by_userpass,
     "ldap": _by_password,
     "approle": _by_approle,
     "jwt": _by_jwt,
@@ -277,10 +294,14 @@ _LOGIN_BY_METHOD = {
 
 
 def _parse_parameters(app: App, arguments: tuple[str, ...], known: tuple[str, ...]) -> dict[str, str]:
+    return {name: without_final_newline(value) for name, value in _parse_exactly(app, arguments, known).items()}
+
+
+def _parse_exactly(app: App, arguments: tuple[str, ...], known: tuple[str, ...]) -> dict[str, str]:
     parameters = app.data(arguments).fields
     if not parameters.keys() <= set(known) or not all(isinstance(value, str) for value in parameters.values()):
         raise LocalError(f"this auth method accepts only {', '.join(known)}, as NAME=VALUE.", field="data")
-    return {name: value.rstrip("\n") for name, value in parameters.items()}
+    return parameters
 
 
 def _prompt(app: App, what: str) -> str:

@@ -7,6 +7,7 @@ from holdfast.client.cli.output.formats import pairs, section, table, timestamp
 from holdfast.client.cli.output.names import with_name
 from holdfast.client.cli.output.responses import envelope
 from holdfast.client.durations import format_duration
+from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.logical_response import LogicalResponse
@@ -14,11 +15,11 @@ if TYPE_CHECKING:
 
 
 def show_secret(app: App, secret: KvSecret) -> None:
-    """Print a version of a secret with its metadata."""
-    if secret.data is None:
-        app.warn_on_terminal(explain_missing_data(secret))
+    """Print a version of a secret with its metadata. Then raise NotFound if it is deleted or destroyed."""
     value = envelope(None, {"data": secret.data, "metadata": _secret_metadata(secret)})
     app.show(value, lambda: _secret_text(secret))
+    if secret.data is None:
+        raise NotFound(explain_missing_data(secret))
 
 
 def show_unversioned(app: App, response: LogicalResponse) -> None:

@@ -33,12 +33,18 @@ def to_yaml(value: object) -> str:
 def table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
     """Format rows as left-aligned columns under underlined headings."""
     cells = [list(headings), ["-" * len(heading) for heading in headings]]
-    cells += [[plain(cell) for cell in row] for row in rows]
+    cells += [[_show_final_newline(plain(cell)) for cell in row] for row in rows]
     widths = [max(len(row[column].split("\n")[0]) for row in cells) for column in range(len(headings))]
     lines = (
         _COLUMN_GAP.join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in cells
     )
     return "\n".join(lines)
+
+
+def _show_final_newline(text: str) -> str:
+    """Escape the newlines that end a cell, which would be invisible. PEM always has one, and stays fit for copying."""
+    content = text.rstrip("\n")
+    return text if content.endswith("-----") else content + "\\n" * (len(text) - len(content))
 
 
 def pairs(fields: Mapping[str, object], headings: tuple[str, str] = ("Key", "Value")) -> str:

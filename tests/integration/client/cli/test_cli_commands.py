@@ -7,9 +7,12 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
+import bcrypt
 import pytest
 from support.processes.command import CommandResult, run_cli
 from support.processes.running import Running, eventually
+
+from holdfast.proto.errors import ShareRejected
 
 Typed = Callable[..., CommandResult]
 
@@ -41,6 +44,12 @@ def test_status_and_unseal_commands(running: Running, typed: Typed) -> None:
     assert "Unseal Progress" in shown
     for share in running.shares[:2]:
         assert "true" in typed(f"holdfast operator unseal {share}", node=2).out
+    with running.client(
+        running.cluster.nodes[2].api_address
+    ) as client:  # a repeated key is recognized, whatever white space it was pasted with
+        for end in ("\n", "\r", "\t", "\xa0"):
+            with pytest.raises(ShareRejected, match="already"):
+                client.logical.write("sys/unseal", {"key": running.shares[0] + end})
     assert "false" in typed(f"holdfast operator unseal {running.shares[2]}", node=2).out
     typed("holdfast status", node=2)
 
@@ -162,3 +171,40 @@ def test_auth_help_by_type_and_path(typed: Typed) -> None:
     assert "role_id" in typed("holdfast auth help staff/").out
     assert "username" in typed("holdfast auth help userpass").out
     assert "staffs/" in typed("holdfast auth help staffs", code=2).err
+
+
+def test_piped_password_logs_in(typed: Typed) -> None:
+    typed("holdfast auth enable -path=piped userpass")
+    hashed = bcrypt.hashpw(b"the password\n", bcrypt.gensalt(4)).decode()
+    typed("holdfast write auth/piped/users/new password=-", stdin="the password\n")
+    typed("holdfast write auth/piped/users/imported password_hash=-", stdin=hashed)
+    login = "holdfast login -method=userpass -path=piped -no-store password=- username="
+    for user in ("new", "imported"):
+        typed(login + user, stdin="the password\n", token="")
+        typed(login + user, stdin="another password\n", token="", code=2)
+
+
+def test_final_newline_of_a_value_is_kept_and_shown(typed: Typed) -> None:
+    assert "final newline" in typed("holdfast kv put secret/echoed key=-", stdin="value\n").err
+    assert typed("holdfast kv get -field=key secret/echoed").out == "value\n"
+    assert typed("holdfast kv get secret/echoed").out.endswith(" value\\n\n")
+    assert not typed("holdfast kv patch secret/echoed key=-", stdin="two\nlines\n").err
+
+
+def test_yaml_value_that_would_be_a_comment_is_rejected(typed: Typed) -> None:
+    put = "holdfast kv put -input-format=yaml secret/commented -"
+    for text in ("user: shop\npassword: #abc123\n", "user: shop\npasswords:\n- #abc123\n"):
+        assert 'begins with "#"' in typed(put, stdin=text, code=1).err
+    typed(put, stdin="empty: # none\nport: 1 #one\nnested: #more\n  a: '#b'\n")
+
+
+def test_failed_verification_exits_with_2(typed: Typed) -> None:
+    typed("holdfast secrets enable -path=signing transit")
+    typed("holdfast write signing/keys/k type=ed25519")
+    signature = typed("holdfast write -field=signature signing/sign/k input=YQ==").out
+    for message, code, result in (("YQ==", 0, "true"), ("Yg==", 2, "false")):
+        verify = f"holdfast write -field=valid signing/verify/k input={message} signature={signature}"
+        assert typed(verify, code=code).out == result
+        batch = {"batch_input": [{"input": one, "signature": signature} for one in ("YQ==", message)]}
+        typed("holdfast write signing/verify/k -", stdin=json.dumps(batch), code=code)
+    assert "not valid" in typed("holdfast write identity/oidc/introspect token=a.b.c", code=2).err

@@ -156,7 +156,8 @@ def test_kv_secret_lifecycle(command: Holdfast, node: FakeNode) -> None:
     assert command("kv", "rollback", "-version=1", "secret/a/b", "-field=version").out == "3"
     assert command("kv", "get", "-field=y", "secret/a/b").out == "1"
     assert command("kv", "delete", "-versions=1,3", "secret/a/b").out.startswith("Deleted versions 1, 3")
-    assert command("kv", "get", "secret/a/b").code == 0
+    deleted = command("kv", "get", "secret/a/b")
+    assert (deleted.code, "deletion_time" in deleted.out) == (2, True)
     gone = command("kv", "get", "-field=x", "secret/a/b")
     assert (gone.code, gone.err) == (
         2,
