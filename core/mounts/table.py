@@ -78,7 +78,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     user_lockout: LockoutConfig | None = None
     force_no_cache: bool = False
     allowed_managed_keys: tuple[str, ...] = ()
-    delegated_accessors: tuple[str, ...] = ()
+    delegated_auth_accessors: tuple[str, ...] = ()
     identity_token_key: str = ""
     trim_request_trailing_slashes: bool = False
     granted_managed_keys: tuple[str, ...] = ()
