@@ -43,6 +43,7 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin import (
     Boolean,
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -72,7 +73,10 @@ _LIST: Mapping[str, Field] = {
         "CRL in PEM or base64-encoded DER. Set either crl or url.", bytes_max=BYTES_MAX, value_format=Format.MULTILINE
     ),
     "url": Text("URL from which the CRL is fetched every hour. Set either crl or url."),
-    "fail_open": Boolean("Allow logins while the CRL is past its next update time.", default=True),
+    "fail_open": Boolean(
+        "Allow logins while the CRL is past its next update time. If omitted, a fetched CRL allows them for 24 hours,"
+        " and an uploaded one without a limit."
+    ),
 }
 _IMPORT: Mapping[str, Field] = {
     "serials": Text(
@@ -126,8 +130,11 @@ async def _check_one(
         elif await unverified_crls.has_dropped(view, name, certificate.serial_number):
             raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
     if is_refuted:  # the metadata may have the forgery's next update time
-        listed = build_crl_metadata(crl, listed.url, now, fail_open=listed.fail_open)
-    check_crl(listed, crl, certificate, now)
+        listed = build_crl_metadata(crl, listed.url, now, fail_open=listed.fail_open_setting)
+    if listed.fail_open and listed.is_overdue(now) and await view.feature_level() < FeatureLevel.V0_10:
+        check_serial(crl, certificate)  # the limit waits until no node can drop an explicit fail_open
+    else:
+        check_crl(listed, crl, certificate, now)
     fallback = Fallback(f"crls/{name}", "certificates are checked against an outdated CRL")
     if is_refuted:
         fallback.report_use("the latest fetched CRL is not signed by the CA")
@@ -205,7 +212,7 @@ async def fetch_next(
     async def refresh(name: str, listed: CrlMetadata) -> bool:
         with in_lane(listed.url):
             crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
-        metadata = build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open)
+        metadata = build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open_setting)
         if not listed.serials_only:  # an imported CRL has no issuer or date to compare
             existing = await _load_crl(view, name)
             trusted = [load_pem_certificates(pem)[0] for pem in await authorities(view)]
@@ -261,8 +268,8 @@ def _inspect(context: AttentionContext, name: str, crl: CrlMetadata) -> list[Ite
     subject = Subject.listed(Kind.CRL, f"crls/{name}")
     items = context.check_rotation(subject, datetime.fromtimestamp(crl.fetched + FETCH_S, UTC)) if crl.url else []
     will_refresh = crl.url and not items and crl.next_update > context.now.timestamp()
-    if crl.next_update and not crl.fail_open and not will_refresh:
-        items += context.check_expiry(subject, datetime.fromtimestamp(crl.next_update, UTC))
+    if crl.usable_until is not None and not will_refresh:
+        items += context.check_expiry(subject, datetime.fromtimestamp(crl.usable_until, UTC))
     return items
 
 
@@ -305,7 +312,7 @@ class _Lists(Records[CrlMetadata]):
         expires_at = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": expires_at} if record.url else None
         serials: dict[str, Any] = {number: {} for number in numbers}
-        return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
+        return {"cdp": place, "serials": serials, "fail_open": record.fail_open_setting}
 
     async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002
         view.delete(f"revoked/{self.named(ctx)}")

@@ -25,6 +25,7 @@ from holdfast.common.certificates.x509_loading import (
     load_ocsp_response,
     load_pem_crl,
 )
+from holdfast.core.outbound.fallbacks import FALLBACK_S_MAX
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.proto.errors import InvalidArgument, Rejected
 
@@ -61,6 +62,22 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
     fetched: int = 0
     fail_open: bool = True
     serials_only: bool = False
+    has_explicit_fail_open: bool | msgspec.UnsetType = msgspec.UNSET
+    """Set if a client wrote fail_open=true, which has no time limit."""
+
+    @property
+    def fail_open_setting(self) -> bool | None:
+        """The value of fail_open that a client wrote, or None for the default."""
+        return self.fail_open if self.has_explicit_fail_open or not self.fail_open else None
+
+    @property
+    def usable_until(self) -> int | None:
+        """The Unix time after which the CRL admits no login, or None. By default, only a fetched CRL has one."""
+        if not self.next_update or self.has_explicit_fail_open:
+            return None
+        if not self.fail_open:
+            return self.next_update
+        return self.next_update + FALLBACK_S_MAX if self.url else None
 
     def is_overdue(self, now: datetime) -> bool:
         """Return whether the CRL is past its next update time."""
@@ -118,9 +135,9 @@ def decode_stored_crl(stored: bytes) -> x509.CertificateRevocationList:
 
 
 def build_crl_metadata(
-    found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool
+    found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool | None
 ) -> CrlMetadata:
-    """Return the metadata to store with a CRL."""
+    """Return the metadata to store with a CRL. fail_open: None for the default."""
     expires_at = found.next_update_utc
     return CrlMetadata(
         url=url,
@@ -128,7 +145,8 @@ def build_crl_metadata(
         key_id=key_id_of(found),
         next_update=0 if expires_at is None else int(expires_at.timestamp()),
         fetched=int(now.timestamp()),
-        fail_open=fail_open,
+        fail_open=fail_open is not False,
+        has_explicit_fail_open=fail_open or msgspec.UNSET,
     )
 
 
@@ -170,8 +188,9 @@ def check_crl(
 ) -> None:
     """Raise Revoked if a CRL that covers the certificate lists it, or is overdue and must not be used."""
     check_serial(crl, certificate)
-    if not listed.fail_open and listed.is_overdue(now):
-        raise Revoked("the CRL is past its next update time, and fail_open is false")
+    if listed.usable_until is not None and listed.usable_until < (now - SKEW).timestamp():
+        extent = "over 24 hours past its next update time" if listed.fail_open else "past its next update time"
+        raise Revoked(f"the CRL is {extent}, and fail_open is not true")
 
 
 def check_successor(

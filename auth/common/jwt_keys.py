@@ -23,7 +23,7 @@ from holdfast.auth.common.http_client import check_http_url, check_url, fetch_js
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.common.insecure import url_risks
-from holdfast.core.outbound.fallbacks import Fallback
+from holdfast.core.outbound.fallbacks import FALLBACK_S_MAX, Fallback
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
 from holdfast.core.plugin import Boolean, HandlerContext, IfEmpty, Redacted, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
@@ -154,11 +154,11 @@ def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
         jwks_url = check_discovered_url(provider(discovery_url, ca_pem).get("jwks_uri"), "jwks_uri", discovery_url)
     keys = fetch_json(_WHO, jwks_url, ca_pem, redirects=_REDIRECTS_MAX)
     try:
-        usable = parse(json.dumps(keys))
+        key_set = _parse_key_set(json.dumps(keys))
     except ValueError:
         raise InvalidArgument("the JWKS at this URL contains no usable keys", field="jwks_url") from None
-    if private := [str(key.key_id or "") for key in usable if hasattr(key.key, "private_bytes")]:
-        advice = "anyone who reads the issuer's key set can sign JWTs: replace these keys, and publish only public ones"
+    if private := [str(key.key_id or "") for key in key_set if _is_private(key)]:
+        advice = "anyone who reads these keys can sign JWTs, so they are not used: the issuer must replace them"
         log.warning("jwks_has_private_key", key_ids=private, message=advice)
     return json.dumps(keys)
 
@@ -175,13 +175,25 @@ def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
 
 @lru_cache(maxsize=64)
 def parse(keys: str) -> Sequence[jwt.PyJWK]:
-    """Return the public signing keys of a JWKS. Raises ValueError if it is malformed or all its keys are."""
+    """Return the signing keys of a JWKS, except those whose private half it reveals. Raises ValueError if it is
+    malformed or all its keys are.
+    """
+    key_set = _parse_key_set(keys)
+    revealed = [key.key.public_key() for key in key_set if _is_private(key)]
+    return [key for key in key_set if key.public_key_use != "enc" and not _is_private(key) and key.key not in revealed]
+
+
+def _is_private(key: jwt.PyJWK) -> bool:
+    return hasattr(key.key, "private_bytes")
+
+
+def _parse_key_set(keys: str) -> Sequence[jwt.PyJWK]:
     try:
         is_empty = json.loads(keys).get("keys", True) in (None, [])  # a new provider, which has not signed yet
         jwks = [] if is_empty else jwt.PyJWKSet.from_json(keys).keys
     except (jwt.PyJWTError, UnsupportedAlgorithm, TypeError, AttributeError) as error:
         raise ValueError("no keys") from error
-    return [key for key in jwks if key.key_type != "oct" and key.public_key_use != "enc"]
+    return [key for key in jwks if key.key_type != "oct"]
 
 
 @lru_cache(maxsize=64)
@@ -243,7 +255,7 @@ async def keys_for(
         await observations.put(view, kept, msgspec.msgpack.encode(fetched), source="config")
         return _chosen(fetched, key_id)
 
-    if not chosen:
+    if not chosen or age_s >= FRESH_S + FALLBACK_S_MAX:
         return await refresh()
     if age_s < FRESH_S:
         with suppress(Unreachable, Rejected):  # the stored keys are current, and have rejected the JWT

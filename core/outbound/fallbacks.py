@@ -10,6 +10,9 @@ from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.fallback_log import Observation
 from holdfast.proto.errors import Rejected, Unreachable
 
+FALLBACK_S_MAX = 24 * 3600
+"""For how long outdated facts may replace a check, unless an operator has set another limit."""
+
 
 class Fallback(NamedTuple):
     """What the current caller's mount does instead of a check. Use it on the event loop, not in a thread."""

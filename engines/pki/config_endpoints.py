@@ -58,7 +58,7 @@ CRL: Mapping[str, Field] = {
     "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", minimum=-1, maximum=2**31),
     "max_staleness": Duration(
         "How far a performance secondary may be behind its primary and still serve CRLs and good OCSP responses."
-        " 0 means no limit."
+        " Defaults to 24 hours. 0 means no limit."
     ),
 }
 _CRL_ATTRIBUTES = {
@@ -107,7 +107,7 @@ async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa:
             for name, value in values.items()
         }
         | dict(config.spellings)
-        | {"max_staleness": config.max_staleness_s}
+        | {"max_staleness": await freshness.find_limit_s(view, config)}
         | _ENTERPRISE_SWITCHES
     )
 
@@ -130,6 +130,7 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
         del spellings["expiry"]
     if ctx.data["max_staleness"] is not None:
         changes["max_staleness_s"] = ctx.data["max_staleness"]
+        changes["has_unlimited_staleness"] = ctx.data["max_staleness"] == 0 or msgspec.UNSET
     if ctx.data["max_staleness"]:
         _begin_heartbeats(ctx, view)
     changed: CrlSettings = msgspec.structs.replace(

@@ -80,7 +80,9 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     spellings: tuple[tuple[str, str], ...] = ()
     since: int = 0
     max_staleness_s: int = 0
-    """How far a secondary may be behind its primary and still vouch for certificates, or 0 for no limit."""
+    """How far a secondary may be behind its primary and still vouch for certificates; 0 if unset."""
+    has_unlimited_staleness: bool | msgspec.UnsetType = msgspec.UNSET
+    """Set if a client wrote max_staleness=0, which lifts the default limit."""
 
 
 class _GoDuration(Duration):

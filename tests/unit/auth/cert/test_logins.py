@@ -215,6 +215,28 @@ async def test_expired_crl_rejects_logins_when_configured(authority: Authority) 
     assert "past its next update" in await refused(node, held)
 
 
+@pytest.mark.parametrize("fail_open", [None, True])
+async def test_fetched_crl_is_used_for_24_hours_after_its_next_update(
+    authority: Authority, fail_open: bool | None
+) -> None:
+    node = await node_with(authority)
+    other = Authority("Other", datetime.fromtimestamp(node.time, UTC))
+    await node.ask("update", "auth/cert/certs/other", {"certificate": other.pem})
+    held, crl = authority.issue(), authority.revoke(days=0)
+    with stub_http_server(lambda _: (200, crl.encode())) as url:
+        await node.ask("update", "auth/cert/crls/main", {"url": url, "fail_open": fail_open})
+        node.time += 23 * 3600
+        await node.periodic_work(CertMethod()).step()
+    assert (await node.ask("read", "auth/cert/crls/main"))["fail_open"] is fail_open
+    await login(node, held)
+    node.time += 2 * 3600
+    if fail_open:
+        await login(node, held)
+    else:
+        assert "over 24 hours past" in await refused(node, held)
+    await node.auth("auth/cert/login", {"name": "other"}, token="", certificates=other.issue().chain)
+
+
 async def test_crl_is_fetched_from_url_and_refreshed(authority: Authority) -> None:
     held = authority.issue()
     said = [authority.revoke()]

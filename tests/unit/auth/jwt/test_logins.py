@@ -4,6 +4,7 @@ import asyncio
 import json
 import threading
 from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 
 import jwt
@@ -166,16 +167,34 @@ async def test_published_private_rsa_key_admits_nobody_and_blocks_no_other_key(
 
 
 @pytest.mark.parametrize("is_private", [False, True])
-async def test_published_private_key_is_logged_without_its_value(
+async def test_published_private_key_verifies_nothing_and_is_logged_without_its_value(
     signer: Issuer, monkeypatch: pytest.MonkeyPatch, is_private: bool
 ) -> None:
     ((key_id, key),) = signer.keys.items()
     published = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key if is_private else key.public_key()))
-    monkeypatch.setattr(signer, "answer", lambda _path: json.dumps({"keys": [published | {"kid": key_id}]}).encode())
+    twin = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key.public_key())) | {"kid": key_id}
+    monkeypatch.setattr(
+        signer, "answer", lambda _path: json.dumps({"keys": [published | {"kid": key_id}, twin]}).encode()
+    )
     with capture_logs() as logs:
         node = await node_with(signer)
     assert [line["key_ids"] for line in logs if line["event"] == "jwks_has_private_key"] == [[key_id]] * is_private
     assert published.get("d", published["x"]) not in str(logs)
+    with pytest.raises(Unauthenticated) if is_private else nullcontext():
+        await login(node, token(node, signer))
+
+
+async def test_cached_keys_outlast_an_outage_by_24_hours(signer: Issuer) -> None:
+    node = await node_with(signer)
+    await login(node, token(node, signer))
+    signer.status = 503
+    node.time += key_source.FRESH_S + 24 * 3600 - 60
+    await login(node, token(node, signer))
+    node.time += 120
+    with pytest.raises(Unavailable):
+        await login(node, token(node, signer))
+    signer.status = 200
+    node.time += 60
     await login(node, token(node, signer))
 
 

@@ -84,6 +84,21 @@ async def test_stale_secondary_vouches_for_no_certificate():
 
 
 @virtual
+async def test_secondary_is_stale_after_a_day_unless_the_limit_is_lifted():
+    async with primary_and_secondary(PkiEngine()) as (primary, secondary):
+        await enable_pki(primary, secondary)
+        assert (await primary.ask("read", "pki/config/crl"))["max_staleness"] == DAY_S
+        secondary.time += DAY_S
+        await crl(secondary)
+        secondary.time += 3600
+        with pytest.raises(Unavailable, match="max_staleness"):
+            await crl(secondary)
+        assert (await primary.ask("update", "pki/config/crl", {"max_staleness": 0}))["max_staleness"] == 0
+        await secondary.catch_up(primary)
+        await crl(secondary)
+
+
+@virtual
 async def test_secondary_overrides_the_shared_cluster_urls():
     async with primary_and_secondary(PkiEngine()) as (primary, secondary):
         await enable_pki(primary, secondary)
