@@ -43,6 +43,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.holder_credentials import ACCESS_TOKEN
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
@@ -199,7 +200,8 @@ class GithubMethod:
                 return None  # the holder did not entrust the access token to this server
             with _LAST_TEAMS.if_unreachable():
                 return await _check_membership(ctx, view, config, metadata["username"], metadata[ACCESS_TOKEN])
-        return await self.login_now(metadata, view)
+        login = await self.login_now(metadata, view)
+        return None if login is None else mark_unchecked(login, ctx.now)
 
 
 async def _find_config(view: StorageView, metadata: Mapping[str, str]) -> Config | None:

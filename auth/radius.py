@@ -51,6 +51,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.holder_credentials import PASSWORD
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout
@@ -73,11 +74,6 @@ _ATTRIBUTE_BYTES_MAX = 253
 
 _SERVER = ":server"
 """The key of the only server to which that password may be sent."""
-
-_UNCHECKED_RENEWALS = (
-    "tokens still renew after the RADIUS server disables their account: set reauthenticate_on_renewal=true, or limit"
-    " token_max_ttl if logins use one-time passwords or a second factor"
-)
 
 _REJECTED = "invalid username or password, or login is not allowed from this address"
 
@@ -189,12 +185,13 @@ class RadiusMethod:
         name = metadata.get("username", "")
         if config is None or not name:
             return None
-        if config.reauthenticate_on_renewal:
-            if metadata.get(_SERVER) != config.server.endpoint:
-                return None  # the token has no password for this server
-            # No fallback: an unsigned rejection and an unanswered second factor both look like an outage.
-            if not await ctx.compute(accepted, config.server, name, metadata[PASSWORD]):
-                return None
+        if not config.reauthenticate_on_renewal:
+            return mark_unchecked(await _login_of(view, config, name), ctx.now)
+        if metadata.get(_SERVER) != config.server.endpoint:
+            return None  # the token has no password for this server
+        # No fallback: an unsigned rejection and an unanswered second factor both look like an outage.
+        if not await ctx.compute(accepted, config.server, name, metadata[PASSWORD]):
+            return None
         return await _login_of(view, config, name)
 
 
@@ -219,6 +216,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if config.reauthenticate_on_renewal:
         known = {PASSWORD: ctx.data["password"], _SERVER: config.server.endpoint}
         login = msgspec.structs.replace(login, known=known)
+    else:
+        login = mark_unchecked(login, ctx.now)
     return msgspec.structs.replace(login, alias=alias, other_aliases=() if alias == name else (name,))
 
 
@@ -311,6 +310,5 @@ _SETTINGS = Settings(
     lambda config: response(config.server) | response(config) | config.params.to_response(),
     help="Configure the RADIUS server and the shared secret.",
     merges=True,
-    advice=lambda config: () if config.reauthenticate_on_renewal else (_UNCHECKED_RENEWALS,),
     risks=lambda config: root_risks("unregistered_user_policies", config.unregistered),
 )

@@ -50,6 +50,7 @@ from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.helpers.imported import IMPORTED
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import Layout, ObjectKind
@@ -220,6 +221,7 @@ class AwsMethod:
         """Re-evaluate a login for token renewal: check its recorded identity against the current role, and an
         instance's current state unless AWS is unreachable.
         """
+        is_checked = "instance_id" not in metadata
         try:
             role = await _load_recorded_role(view, metadata)
             if role.auth_type != "iam":
@@ -233,10 +235,12 @@ class AwsMethod:
                     instance = await _describe_instance(ctx, view, role, *where)
                     tag = instance.tags.get(role.role_tag, "")  # applies even if IAM is unreachable
                     await _check_instance_role(ctx, view, role, instance)
+                    is_checked = True
                 role = await role_tags.apply_role_tag(view, role, metadata["instance_id"], tag)
         except LoginRejected:
             return None
-        return role.params.login("", metadata=metadata)
+        login = role.params.login("", metadata=metadata)
+        return login if is_checked else mark_unchecked(login, ctx.now)
 
     @property
     def inventory(self) -> Inventory:

@@ -32,7 +32,6 @@ class Settings[T]:
     risks: returns a record's insecure settings (`common/insecure.py`).
     cached: whether `load` caches the record. Its callers then share one object, which they must not modify.
     missing: returns what a record still lacks for logins, or "". A write then warns, and logins fail.
-    advice: returns the warnings of a read. Unlike a write's warning or a finding, they change no status or exit code.
     """
 
     def __init__(
@@ -50,7 +49,6 @@ class Settings[T]:
         stays: Callable[[T], Mapping[str, Any]] | None = None,
         risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
         missing: Callable[[T], str] = lambda _: "",
-        advice: Callable[[T], tuple[str, ...]] = lambda _: (),
         cached: bool = False,
         merges: bool = False,
         vault_default: Callable[[], T | None] | None = None,
@@ -60,7 +58,6 @@ class Settings[T]:
         self._merges = merges
         self._cached = cached
         self._missing = missing
-        self._advice = advice
         self._risks = risks
         self._kind = kind
         self._fields = fields
@@ -138,7 +135,7 @@ class Settings[T]:
         if settings is None:
             raise NotFound("the auth method is not configured")
         data = with_nulls(self._show(settings), settings, vault_api=ctx.vault_api)
-        return Response(data=data, warnings=self._advice(settings))
+        return Response(data=data)
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         before = await self.find(view)

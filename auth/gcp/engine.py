@@ -13,7 +13,7 @@ roles/<name>     the accepted accounts or instances, and the token parameters
 import dataclasses
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 from urllib.parse import quote
 
 import jwt
@@ -50,6 +50,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.helpers.imported import IMPORTED
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
@@ -237,11 +238,12 @@ class GcpMethod:
         fallback = Fallback(f"role/{metadata['role']}", f"renewals skip the check of the instance or account{place}")
         try:
             with fallback.if_unreachable():  # an outage must not end tokens
-                await _check_identity(ctx, view, await load_config(view), role, metadata)
-                return login
+                _, is_checked = await _check_identity(ctx, view, await load_config(view), role, metadata)
+                return login if is_checked else mark_unchecked(login, ctx.now)
         except LoginRejected:
             return None
-        return await self.login_now(metadata, view)
+        login = await self.login_now(metadata, view)
+        return None if login is None else mark_unchecked(login, ctx.now)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -250,7 +252,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     said, metadata = await _verify_claims(ctx, view, config, role, ctx.data["jwt"].strip())
     claims.check(claims.Role(bound_audiences=_audiences(said, name), user_claim="sub"), said, "", ctx.now)
     metadata = {"role": name, "role_id": role.role_id, **metadata}
-    metadata, account = await _authorize(ctx, view, config, role, metadata)
+    metadata, (account, is_checked) = await _authorize(ctx, view, config, role, metadata)
     email, others = metadata["service_account_email"], tuple[str, ...]()
     if role.type == "gce":
         alias = role.role_id if config.gce_alias == "role_id" else metadata["instance_id"]
@@ -265,24 +267,35 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         renewal_data={ACCOUNT_ID: account.unique_id} if account else {},
     )
     groups = await _groups(ctx, view, config, metadata["project_id"]) if role.add_group_aliases else None
-    return msgspec.structs.replace(login, other_aliases=others, groups=groups)
+    login = msgspec.structs.replace(login, other_aliases=others, groups=groups)
+    return login if is_checked else mark_unchecked(login, ctx.now)
+
+
+class _Existence(NamedTuple):
+    """What Google has confirmed about a JWT's identity."""
+
+    account: gcp_instances.ServiceAccount | None
+    """None unless it was looked up."""
+    is_checked: bool
+    """Whether the holder was looked up: the instance for a gce role, or else the account."""
 
 
 async def _authorize(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, claimed: Mapping[str, str]
-) -> tuple[Mapping[str, str], gcp_instances.ServiceAccount | None]:
-    """Check a JWT's identity. Return the login's metadata, and the account if it was looked up."""
+) -> tuple[Mapping[str, str], _Existence]:
+    """Check a JWT's identity. Return the login's metadata, and what was looked up."""
     if not (role.vault_matching and role.type == "iam"):
         _check(role, claimed)
         return claimed, await _check_identity(ctx, view, config, role, claimed)
     if claimed["service_account_email"] not in ("", claimed["service_account_id"]):  # IAM would add no other name
         _check(msgspec.structs.replace(role, bound_projects=()), claimed)
-    account = await _check_identity(ctx, view, config, role, claimed)
+    existence = await _check_identity(ctx, view, config, role, claimed)
+    account = existence.account
     metadata = {**claimed, "project_id": _own_project(claimed, account)}
     if account is not None:
         metadata |= {"service_account_id": account.unique_id, "service_account_email": account.email}
     _check(role, metadata)
-    return metadata, account
+    return metadata, existence
 
 
 async def _groups(ctx: HandlerContext, view: StorageView, config: Config, project: str) -> tuple[str, ...]:
@@ -401,9 +414,8 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
 
 async def _check_identity(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, metadata: Mapping[str, str]
-) -> gcp_instances.ServiceAccount | None:
-    """Raise LoginRejected unless the identity exists, with the role's project, labels and groups. Return the account if
-    it was looked up. Raises Unavailable.
+) -> _Existence:
+    """Raise LoginRejected unless the identity exists, with the role's project, labels and groups. Raises Unavailable.
 
     Anyone can obtain a JWT from Google, so an unbound role accepts only what the credentials can read, as in Vault.
     """
@@ -413,12 +425,13 @@ async def _check_identity(
         project = _own_project(metadata, account)
         if account or IMPORTED not in metadata:  # Vault has checked the project of a token that it issued
             _check_own_project(role, project)
-        return account
+        return _Existence(account, lookups.has_found)
     is_required = bool(role.is_unbound or role.bound_labels or role.bound_instance_groups)
     await lookups.check_instance(role.bound_labels, role.bound_instance_groups, is_required=is_required)
+    has_instance = lookups.has_found
     if role.bound_service_accounts and "*" not in role.bound_service_accounts:
-        return await lookups.check_account(is_required=False)
-    return None
+        return _Existence(await lookups.check_account(is_required=False), has_instance)
+    return _Existence(None, has_instance)
 
 
 def _own_project(metadata: Mapping[str, str], account: gcp_instances.ServiceAccount | None) -> str:

@@ -51,6 +51,8 @@ class Lookups:
         self._view = view
         self._config = config
         self._metadata = metadata
+        self.has_found = False
+        """Whether a lookup has confirmed that the holder exists."""
 
     async def check_instance(self, labels: Sequence[str], groups: Sequence[str], *, is_required: bool) -> None:
         """Check that the instance exists, has all the labels, and is in one of the groups if there are any."""
@@ -107,6 +109,7 @@ class Lookups:
                 raise obstacle.error from None
             (without_permission if is_scoped else without_access).report_use(str(obstacle))
             return None
+        self.has_found = True
         without_access.report_end()
         without_permission.report_end()
         await self._note_success(kind, ("", scope))
