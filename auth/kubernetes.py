@@ -3,18 +3,21 @@
 
 config         the API server and the credentials for it
 roles/<name>   the accepted service accounts and the token parameters
+denied-lookup  the Kubernetes namespace in which a renewal could not ask for its service account; empty for none
 """
 
 import contextlib
 import json
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
+from enum import Enum, auto
 from typing import Annotated, Any
 from urllib.parse import quote
 
 import jwt
 import msgspec
 
+from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import check_http_url, fetch_json, is_http_url, query_json, trust_of
 from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
@@ -23,6 +26,8 @@ from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matche
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.insecure import Risk, url_risks
+from holdfast.core.namespaces import cloud_identity
+from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.threads import Slot, run_on_loop
 from holdfast.core.plugin import (
     Boolean,
@@ -58,6 +63,8 @@ _ISSUER = "kubernetes/serviceaccount"
 """The default issuer of service account tokens."""
 _TOKEN_BYTES_MAX = 64 * 1024
 _BY_UID, _BY_NAME = "serviceaccount_uid", "serviceaccount_name"
+_DENIED_LOOKUP = "denied-lookup"
+_WITHOUT_LOOKUP = Fallback("config", "renewals do not check that the service account still exists")
 _LABELS = ":labels"
 """The key under which a login stores its Kubernetes namespace's labels for token renewal.
 
@@ -184,8 +191,15 @@ class KubernetesMethod:
         return await _ROLES.load_account(view, metadata.get("role", ""))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """Re-evaluate a login for token renewal: check its service account against the current role."""
+        """Re-evaluate a login: check its service account against the current role."""
         return await _ROLES.login_now(metadata, view, _check)
+
+    async def login_of_holder(
+        self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
+    ) -> Login | None:
+        """Re-evaluate a login for token renewal, and ask the API server whether its service account still exists."""
+        login = await self.login_now(metadata, view)
+        return None if login is None or await _is_account_gone(ctx, view, metadata) else login
 
     @property
     def inventory(self) -> Inventory:
@@ -196,8 +210,76 @@ class KubernetesMethod:
         """Report insecure settings, and roles that can never match, or that accept more than is safe."""
         for finding in await _SETTINGS.diagnose(view):
             yield finding
+        if namespace := await observations.get(view, _DENIED_LOOKUP):
+            yield Finding(
+                "config",
+                "tokens still renew after their service account is deleted, because the reviewer may not get"
+                f" serviceaccounts in the Kubernetes namespace {namespace.decode()}",
+                "grant the verb get on serviceaccounts to the account of token_reviewer_jwt, or of the node's pod",
+            )
         async for finding in _ROLES.diagnose(view):
             yield finding
+
+
+class _Account(Enum):
+    """What the API server says about a login's service account."""
+
+    EXISTS = auto()
+    GONE = auto()
+    """It was deleted, or replaced by another of its name."""
+    DENIED = auto()
+    """The mount has no reviewer who may ask."""
+
+
+async def _is_account_gone(ctx: HandlerContext, view: StorageView, metadata: Mapping[str, str]) -> bool:
+    """Return True only if the API server says so: most reviewers may not ask, and an outage must not end tokens."""
+    config = await _SETTINGS.find(view)
+    namespace, name, uid = (metadata.get(f"service_account_{key}", "") for key in ("namespace", "name", "uid"))
+    if config is None or not (namespace and name):
+        return False
+    uses_pod = await _uses_pod_token(view, config)
+    try:
+        account = await ctx.compute(_look_up_account, config, uses_pod, namespace, name, uid)
+    except (Unavailable, FailedPrecondition) as error:
+        _WITHOUT_LOOKUP.report_use(error.message)
+        return False
+    _WITHOUT_LOOKUP.report_end()
+    denied_in = await observations.get(view, _DENIED_LOOKUP)
+    if account is _Account.DENIED and not denied_in:
+        await observations.put(view, _DENIED_LOOKUP, namespace.encode())
+    elif account is _Account.EXISTS and denied_in == namespace.encode():
+        await observations.put(view, _DENIED_LOOKUP, b"")
+    return account is _Account.GONE
+
+
+def _look_up_account(config: Config, uses_pod: bool, namespace: str, name: str, uid: str) -> _Account:  # noqa: FBT001
+    """Read a service account. Blocks. Raises Unavailable."""
+    ca_pem, pod_token = _read_pod(config, uses_token=uses_pod)
+    if not (reviewer := config.token_reviewer_jwt or pod_token):
+        return _Account.DENIED
+    path = f"api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts/{quote(name, safe='')}"
+    url, headers = f"{config.kubernetes_host.rstrip('/')}/{path}", (("Authorization", f"Bearer {reviewer}"),)
+    match fetch_json(_WHO, url, ca_pem, "", headers, (403, 404), told=True):
+        case {"kind": "Status", "reason": "NotFound"}:  # a proxy's 404 does not count
+            return _Account.GONE
+        case {"kind": "Status", "reason": "Forbidden"} | {"kind": "Status", "code": 403}:
+            return _Account.DENIED
+        case {"metadata": {"uid": str(current_uid)}}:
+            return _Account.EXISTS if uid in ("", current_uid) else _Account.GONE
+        case _:
+            raise Rejected(f"{_WHO} returned neither a service account nor a status")
+
+
+async def _uses_pod_token(view: StorageView, config: Config) -> bool:
+    return not (config.token_reviewer_jwt or config.disable_local_ca_jwt) and await cloud_identity.is_allowed(view)
+
+
+def _read_pod(config: Config, *, uses_token: bool) -> tuple[str, str]:
+    """Return the CA of the API server, and the token of the node's pod or ""."""
+    if config.disable_local_ca_jwt:
+        return config.kubernetes_ca_cert, ""
+    ca_pem, token = read_pod_credentials(config.kubernetes_host, config.kubernetes_ca_cert)
+    return ca_pem, token if uses_token else ""
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -210,8 +292,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the iss claim does not match the configured issuer")
     if config.pem_keys:
         verify_jwt(token, [read_public_key(pem, "pem_keys") for pem in config.pem_keys], ())
+    uses_pod = await _uses_pod_token(view, config)
     try:
-        ca_pem, reviewer, review_result = await ctx.compute(run_on_loop, _review, config, token, role.audience)
+        ca_pem, reviewer, review_result = await ctx.compute(
+            run_on_loop, _review, config, uses_pod, token, role.audience
+        )
     except Unavailable as error:
         if not ctx.vault_api:
             raise
@@ -241,13 +326,16 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _review(
-    slot: Slot, config: Config, token: str, audience: str
+    slot: Slot,
+    config: Config,
+    uses_pod: bool,  # noqa: FBT001
+    token: str,
+    audience: str,
 ) -> tuple[str, str, tuple[str, str, str] | None]:
     """Review a token. Return the CA and the reviewer's token that were used, and the result of `reviewed`."""
-    host, ca_pem, pod_token = config.kubernetes_host, config.kubernetes_ca_cert, ""
-    if not config.disable_local_ca_jwt:
-        ca_pem, pod_token = read_pod_credentials(host, ca_pem)  # Kubernetes keeps these files in memory
-    if pod_token and not config.token_reviewer_jwt:
+    host = config.kubernetes_host
+    ca_pem, pod_token = _read_pod(config, uses_token=uses_pod)  # Kubernetes keeps these files in memory
+    if pod_token:
         with contextlib.suppress(Rejected):  # the pod may lack the permission that the clients have
             return ca_pem, pod_token, await reviewed(slot, host, ca_pem, pod_token, token, audience)
     reviewer = config.token_reviewer_jwt or token
@@ -257,9 +345,7 @@ async def _review(
 def _try_api_server(config: Config) -> None:
     """Request the review of an invalid token. Without token_reviewer_jwt, a denial also proves the connection."""
     host = check_http_url(config.kubernetes_host, "kubernetes_host")
-    ca_pem = config.kubernetes_ca_cert
-    if not config.disable_local_ca_jwt:
-        ca_pem, _ = read_pod_credentials(host, ca_pem)
+    ca_pem, _ = _read_pod(config, uses_token=False)
     body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": "preflight"}})
     headers = [("Authorization", f"Bearer {config.token_reviewer_jwt}")] if config.token_reviewer_jwt else []
     if not fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, headers, (401, 403)) and headers:
@@ -346,6 +432,8 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
     for pem in ctx.data["pem_keys"]:
         read_public_key(pem, "pem_keys")
+    if await observations.get(view, _DENIED_LOOKUP):
+        await observations.put(view, _DENIED_LOOKUP, b"")  # the reviewer may have changed
     trimmed = {name: ctx.data[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}
     return updated(Config, {**ctx.data, **trimmed})
 

@@ -1,6 +1,7 @@
 """TLS that verifies certificates and offers ciphers the same way on every Python, and the reason when it fails."""
 
 import importlib
+import os
 import ssl
 import sysconfig
 from pathlib import Path
@@ -70,9 +71,11 @@ def load_client_certificate(context: ssl.SSLContext, certificate: str, key: str)
 
 
 def requests_session() -> Any:
-    """Return a `requests.Session` with our verification flags and cipher suites, for an SDK that uses requests."""
+    """Return a `requests.Session` with the system's CAs, and our verification flags and cipher suites, for an SDK."""
     requests = importlib.import_module("requests")
-    context = create_context(ssl.PROTOCOL_TLS_CLIENT)  # requests loads the CAs
+    context = create_context(ssl.PROTOCOL_TLS_CLIENT)  # requests loads its own CAs
+    if not (os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE")):  # these restrict the trust
+        context.load_default_certs()
     context.hostname_checks_common_name = False  # as in the context that urllib3 would create
 
     class Adapter(requests.adapters.HTTPAdapter):  # type: ignore[misc, name-defined]

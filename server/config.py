@@ -347,6 +347,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     max_lease_ttl: str | int | float = "768h"  # the default for mounts; the leader's value applies
     default_lease_ttl: str | int | float = 0  # 0: the maximum
     insecure_settings: Literal["warn", "forbid"] = "warn"  # see common/insecure.py
+    cloud_identity_namespaces: tuple[str, ...] = ()  # see core/namespaces/cloud_identity.py
     vault_mode: bool | None = None  # this and the next: for a new cluster; see `initial_mode` and `outbound_proxy`
     strict_rules: bool | None = None
     outbound_proxy: ProxySettings | None = None

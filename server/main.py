@@ -308,11 +308,13 @@ def _log_config(base: LogConfig, flags: Mapping[str, str]) -> LogConfig:
 
 def _run_dev(log_flags: Mapping[str, str], **options: Any) -> NoReturn:
     _prepare_process()
+    from holdfast.core.namespaces import cloud_identity
     from holdfast.server.config import LogConfig
     from holdfast.server.dev import DevOptions, run_dev
     from holdfast.server.process.event_loop import run_loop
 
     insecure.export(forbid=False)
+    cloud_identity.export(())
     run = run_dev(DevOptions(log=_log_config(LogConfig(), log_flags), **options), echo=click.echo)
     click.get_current_context().exit(run_loop(run))
 
@@ -326,6 +328,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
 
     from holdfast.common.network.libraries import route_urllib3
     from holdfast.common.network.resolver import NODE_NAMES
+    from holdfast.core.namespaces import cloud_identity
     from holdfast.server.config import outbound_proxy
     from holdfast.server.lifecycle import run
     from holdfast.server.process.event_loop import run_process
@@ -342,6 +345,7 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     route_urllib3()
     NODE_NAMES.persist_in(Path(config.data_dir) / "node-addresses.json")
     insecure.export(forbid=config.insecure_settings == "forbid")
+    cloud_identity.export(config.cloud_identity_namespaces)
     config = msgspec.structs.replace(config, log=_log_config(config.log, log_flags or {}))
     configure(config.log, node_id=config.node_id)
     for warning in warnings:

@@ -22,6 +22,7 @@ from holdfast.common.aws_regions import iam_region, sts_host
 from holdfast.common.certificates.x509_loading import load_pem_certificate
 from holdfast.common.insecure import Risk, url_risks
 from holdfast.common.padded_base64 import decode_padded
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import (
     Boolean,
     HandlerContext,
@@ -278,6 +279,8 @@ async def access(ctx: HandlerContext, view: StorageView, service: str, account: 
         raise LoginRejected(
             f"access to {service.upper()} is not configured: write access_key and secret_key to config/client"
         )
+    if not config.access_key and not await cloud_identity.is_allowed(view):
+        raise LoginRejected(cloud_identity.NOT_ALLOWED)
     own, other = config.access(service, region), await _ACCOUNTS.load(view, account)
     if other is None:
         return own

@@ -13,6 +13,7 @@ import structlog
 from holdfast.auth.common import jwt_keys
 from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
 from holdfast.auth.common.settings import Settings
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import Duration, HandlerContext, Integer, Redacted, StorageView, Text
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
@@ -121,21 +122,28 @@ class Config(Redacted, frozen=True, kw_only=True):
 _PARAMETERS = parameters(Config)
 
 
-def effective_config(config: Config, *, vault_mode: bool) -> Config:
-    """Return what logins use: in Vault mode, the node's variables override the stored parameters, as in Vault.
+async def effective_config(view: StorageView, config: Config, *, vault_mode: bool) -> Config:
+    """Return what logins use: in Vault mode, the node's variables supply the parameters that the mount lacks.
 
-    The node's credentials are never sent to a custom endpoint. Raises InvalidArgument if the result is incomplete.
+    Raises InvalidArgument if the result is incomplete.
     """
     if vault_mode:
-        is_custom = config.token_url or config.resource_manager_url
-        variables = _VARIABLES if is_custom else _VARIABLES | _CREDENTIAL_VARIABLES
-        values = {name: value for name, variable in variables.items() if (value := os.environ.get(variable))}
+        takes_credentials = _takes_node_credentials(config) and await cloud_identity.is_allowed(view)
+        variables = _VARIABLES | _CREDENTIAL_VARIABLES if takes_credentials else _VARIABLES
+        values = {name: getattr(config, name) or os.environ.get(variable, "") for name, variable in variables.items()}
         config = msgspec.structs.replace(config, **values)
     for name in ("tenant_id", "resource"):
         if not getattr(config, name):
             raise missing(_PARAMETERS[name], name)
     _check_cloud(config)
     return config
+
+
+def _takes_node_credentials(config: Config) -> bool:
+    """The node's secret is never sent to a custom endpoint, nor for another application."""
+    if config.token_url or config.resource_manager_url:
+        return False
+    return config.client_id in ("", os.environ.get(_CREDENTIAL_VARIABLES["client_id"], config.client_id))
 
 
 def _check_cloud(config: Config) -> None:
@@ -165,7 +173,7 @@ def access_token(config: Config, api: str = "resource_manager_url") -> str:
 async def _from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     config = updated(before or Config, {**ctx.data, "client_secret": None})
     _check_cloud(config)
-    effective_config(config, vault_mode=ctx.vault_mode)
+    await effective_config(view, config, vault_mode=ctx.vault_mode)
     names = ("client_id", *_SECRET_URLS)
     secret = ctx.data["client_secret"] or ""
     if not secret and all(getattr(before, name, None) == getattr(config, name) for name in names):

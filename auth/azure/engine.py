@@ -24,6 +24,7 @@ from holdfast.auth.common.http_client import fetch_json
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, empty_risks
 from holdfast.common.insecure import Risk
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import (
     Boolean,
@@ -180,7 +181,7 @@ class AzureMethod:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, stored = ctx.data["role"].lower(), await SETTINGS.load(view)
     try:
-        config = effective_config(stored, vault_mode=ctx.vault_mode)
+        config = await effective_config(view, stored, vault_mode=ctx.vault_mode)
     except InvalidArgument as error:
         raise FailedPrecondition(
             f"the auth method has no valid {error.field} on this node: write it to config, or correct the node's"
@@ -280,6 +281,8 @@ async def _look_up_machine(
         raise LoginRejected(
             "the role needs access to Azure Resource Manager: write client_id and client_secret to config"
         )
+    if uses_node and not await cloud_identity.is_allowed(view):
+        raise LoginRejected(cloud_identity.NOT_ALLOWED)
     kind = metadata.get("resource_type", "")
     if kind not in (_MACHINE, _SCALE_SET):
         raise LoginRejected(

@@ -15,6 +15,7 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
 from holdfast.auth.gcp.instances import CLOUD_SCOPE, COMPUTE_SCOPE, Credentials, access_token, read_credentials
 from holdfast.common.insecure import url_risks
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import Field, HandlerContext, IfEmpty, Object, StorageView, Text
 from holdfast.core.plugin.declared import Written, parameters, response, updated
@@ -185,6 +186,8 @@ async def shared_access_token(ctx: HandlerContext, view: StorageView, config: Co
     """Return the access token that the mount's requests share. Raises LoginRejected and Unavailable."""
     if config.credentials is None and not (ctx.vault_mode and config.has_default_endpoints):
         raise LoginRejected("a lookup needs Google's API: write credentials to config")
+    if config.credentials is None and not await cloud_identity.is_allowed(view):
+        raise LoginRejected(cloud_identity.NOT_ALLOWED)
     request = (await view.parsed("config", _TokenRequests)).by_scope[scope]
     if config.credentials is None:
         return await request.get(ctx.now, node_identity.google_token, (scope,), int(ctx.now.timestamp()))

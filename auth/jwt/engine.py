@@ -316,7 +316,7 @@ async def _complete(
     proof = SingleUse(state.verifier if isinstance(state, browser.State) else state.code, state.expires)
     merged = await userinfo.merge_claims(ctx, view, config, role, id_claims, tokens.access_token)
     role = userinfo.without_unusable_mappings(role, id_claims, merged)
-    login = await _login_of(ctx, role, state.role, config, merged, tokens.access_token, is_oidc=True)
+    login = await _login_of(ctx, view, role, state.role, config, merged, tokens.access_token, is_oidc=True)
     return msgspec.structs.replace(login, single_use=proof)
 
 
@@ -348,7 +348,7 @@ async def _authenticate(ctx: HandlerContext, view: StorageView, config: Config, 
     if role.role_type != "jwt":
         raise LoginRejected("the role has role_type oidc, so it does not accept a JWT directly")
     verified = await _verify_claims(ctx, view, config, ctx.data["jwt"].strip())
-    return await _login_of(ctx, role, name, config, verified, ctx.data["distributed_claim_access_token"])
+    return await _login_of(ctx, view, role, name, config, verified, ctx.data["distributed_claim_access_token"])
 
 
 async def _verify_claims(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
@@ -367,6 +367,7 @@ def _with_default_audience(role: Role, config: Config) -> Role:
 
 async def _login_of(
     ctx: HandlerContext,
+    view: StorageView,
     role: Role,
     name: str,
     config: Config,
@@ -379,7 +380,7 @@ async def _login_of(
     check_network(ctx, role.params)
     if config.provider_config:  # ask the provider only about a current token; bound_claims may name what it adds
         claims.check(msgspec.structs.replace(bound, bound_claims={}), said, config.bound_issuer, ctx.now)
-        added = await providers.additions(ctx, config, role, said, access_token)
+        added = await providers.additions(ctx, view, config, role, said, access_token)
         said = {**added.claims, **said}
     fitting = claims.check(bound, said, config.bound_issuer, ctx.now)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}

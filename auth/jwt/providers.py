@@ -16,7 +16,8 @@ from holdfast.auth.common.http_client import check_http_url, fetch_json
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.core.plugin import HandlerContext, Redacted
+from holdfast.core.namespaces import cloud_identity
+from holdfast.core.plugin import HandlerContext, Redacted, StorageView
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import InvalidArgument, Rejected
 
@@ -111,13 +112,15 @@ def without_secrets(text: str) -> dict[str, Any]:
 
 
 async def additions(
-    ctx: HandlerContext, config: Config, role: Role, claims: Mapping[str, Any], access_token: str
+    ctx: HandlerContext, view: StorageView, config: Config, role: Role, claims: Mapping[str, Any], access_token: str
 ) -> Additions:
     """Return what the provider adds to a verified token. Raises LoginRejected or Unavailable."""
     options = _parse(config.provider_config)
     if options.provider == "gsuite" and (options.fetch_user_info or (options.fetch_groups and role.groups_claim)):
         if options.uses_node and not ctx.vault_mode:
             raise LoginRejected(_NEEDS_MODE)
+        if options.uses_node and not await cloud_identity.is_allowed(view):
+            raise LoginRejected(cloud_identity.NOT_ALLOWED)
         user, now = jwt_claims.user(role, claims), int(ctx.now.timestamp())
         return await ctx.compute(_ask_google, options, user, bool(role.groups_claim), now)
     if not role.groups_claim:

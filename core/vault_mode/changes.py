@@ -128,7 +128,7 @@ CHANGES: Sequence[Change] = (
         "Google Cloud and Azure credentials",
         "The `gcp` engine, `gcp` and `azure` logins and the `gsuite` provider use only configured credentials.",
         "Without them they use the node's own identity, whose rights a writer of the mount can then use. The node's"
-        " `AZURE_` variables override the configuration of every `azure` auth method, including its tenant.",
+        " `AZURE_` variables supply what the configuration of an `azure` auth method lacks.",
         WITH_GRPC,
     ),
     Change(

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import (
     Duration,
@@ -76,6 +77,7 @@ from holdfast.engines.aws.records import (
     Role,
     RootConfig,
     load_root,
+    load_root_for_issuing,
 )
 from holdfast.engines.aws.roles import Roles, check_issuable, role_risks
 from holdfast.engines.aws.rotate_root import RootKey
@@ -244,6 +246,10 @@ class AwsEngine:
             secret_key = ctx.data["secret_key"] or ""
             root = msgspec.structs.replace(root, secret_key=secret_key, changing=0, retired="", retired_secret="")
         warnings = insecure.accept(_root_risks(root))
+        if not root.access_key and not await cloud_identity.is_allowed(view):
+            if before.access_key:  # its leases, which may name any user, would be revoked as the node
+                raise InvalidArgument(cloud_identity.NOT_ALLOWED, field="access_key")
+            warnings += (cloud_identity.NOT_ALLOWED,)
         if len(root.sts_fallback_endpoints) != len(root.sts_fallback_regions):
             raise InvalidArgument(
                 "sts_fallback_regions must have one region for each of sts_fallback_endpoints",
@@ -286,7 +292,7 @@ class AwsEngine:
         role = await self._roles.load(ctx, view)
         insecure.enforce(role_risks(role))
         check_issuable(role)
-        root = await load_root(view)
+        root = await load_root_for_issuing(view)
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
         if role.has_one_path and not ctx.path.startswith(path := "creds/" if kind == USER else "sts/"):

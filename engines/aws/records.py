@@ -11,6 +11,7 @@ from typing import Annotated, Self
 
 import msgspec
 
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import Boolean, Duration, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.fields import NullMap
@@ -71,6 +72,14 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
 async def load_root(view: StorageView) -> RootConfig:
     """Return the stored configuration, or the default one."""
     return await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+
+
+async def load_root_for_issuing(view: StorageView) -> RootConfig:
+    """Like `load_root`. Raises FailedPrecondition if it has no key, and the mount may not use the node's identity."""
+    root = await load_root(view)
+    if not root.access_key:
+        await cloud_identity.require(view)
+    return root
 
 
 class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -28,7 +28,7 @@ from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, SideEffectContext, Threads
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.obligations import search_for_key
-from holdfast.engines.aws.records import STATIC, RootConfig, StaticRole, load_root
+from holdfast.engines.aws.records import STATIC, RootConfig, StaticRole, load_root, load_root_for_issuing
 from holdfast.proto.errors import FailedPrecondition
 
 _PARAMETERS: Mapping[str, Field] = {
@@ -96,7 +96,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create a static role and its first access key, or update the rotation period."""
         if ctx.data["username"] and await self.find(ctx, view) is None:
-            root = await load_root(view)
+            root = await load_root_for_issuing(view)
             user_id = await ctx.compute(self._cloud.user_id, root, ctx.data["username"], Deadline(SIDE_EFFECT_S / 3))
             ctx = msgspec.structs.replace(ctx, data={**ctx.data, "id": user_id})
         written = await super().write(ctx, view)
@@ -135,7 +135,10 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         return Response(act=SideEffect(do=do, record=record))
 
     async def _system(self, view: StorageView, role: StaticRole) -> RootConfig:  # noqa: ARG002
-        return await load_root(view)
+        return await load_root_for_issuing(view)
+
+    async def _check_connection(self, view: StorageView, role: StaticRole) -> None:
+        """The engine needs no configuration."""
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: RootConfig) -> str:  # noqa: ARG002
         """Return a placeholder for the pending key, since AWS generates the real one."""

@@ -54,7 +54,7 @@ from holdfast.engines.gcp.records import (
     TOKEN,
     Account,
     PendingDeletion,
-    load_config,
+    load_config_for_issuing,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unimplemented
 
@@ -262,7 +262,7 @@ class Accounts(Folder[Account]):
         await schedule_deletion(view, name, deletion, ctx.now.timestamp())
         if self.path == STATIC and deletion.key:
             with suppress(FailedPrecondition, BadRecord):  # the deletion stays queued until there are credentials
-                api_context = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now)
+                api_context = (await load_config_for_issuing(view, vault_mode=ctx.vault_mode)).api_context(ctx.now)
                 return Response(act=self._cleanup.delete_key_early(api_context, name, deletion))
         return response
 
@@ -289,7 +289,10 @@ class Accounts(Folder[Account]):
         With `key_only`, only the key is replaced. If a roleset's write runs out of time, its service account is
         retained for CONSISTENT_AFTER_S, and the same request continues with it.
         """
-        auth, now = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now), ctx.now.timestamp()
+        auth, now = (
+            (await load_config_for_issuing(view, vault_mode=ctx.vault_mode)).api_context(ctx.now),
+            ctx.now.timestamp(),
+        )
         needs_account, unfinished = self.path == ROLESETS and not key_only, _unfinished_name(ctx, after)
         resumed = await _resume(view, unfinished, now) if needs_account else ""
         account_id = _account_id(ctx) if needs_account and not resumed else ""

@@ -51,6 +51,7 @@ from holdfast.engines.gcp.records import (
     Impersonated,
     PendingDeletion,
     load_config,
+    load_config_for_issuing,
 )
 from holdfast.proto.errors import FailedPrecondition
 
@@ -88,7 +89,7 @@ class CredentialIssuer:
         """Generate an access token using the account's own key."""
         if account.secret_type != TOKEN:
             raise FailedPrecondition("this account generates keys, not access tokens: check its secret_type")
-        config = await load_config(view, allows_node=ctx.vault_mode)
+        config = await load_config_for_issuing(view, vault_mode=ctx.vault_mode)
         credentials = Credentials(
             client_email=account.email,
             private_key=account.private_key,
@@ -106,7 +107,7 @@ class CredentialIssuer:
 
     async def impersonated(self, ctx: HandlerContext, view: StorageView, account: Impersonated) -> Response:
         """Generate an access token by impersonating the account."""
-        auth = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now)
+        auth = (await load_config_for_issuing(view, vault_mode=ctx.vault_mode)).api_context(ctx.now)
 
         async def do(context: SideEffectContext) -> Mapping[str, Any]:
             response = await self._threads(
@@ -130,7 +131,7 @@ class CredentialIssuer:
         algorithm = ctx.data["key_algorithm"] if ctx.data["key_algorithm"] in KEY_BITS else RSA_2048
         kind = PKCS12_FILE if ctx.data["key_type"] == PKCS12_FILE else JSON_FILE
         warnings = insecure.accept([] if algorithm == RSA_2048 else [_WEAK_KEY])
-        config = await load_config(view, allows_node=ctx.vault_mode)
+        config = await load_config_for_issuing(view, vault_mode=ctx.vault_mode)
         auth, private_key = config.api_context(ctx.now), await ctx.generate(self._new_key, algorithm)
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import (
     Duration,
     Field,
@@ -247,7 +248,9 @@ class GcpEngine:
             if "credentials" not in sent:
                 check_url(sent["endpoint"].replace("{service}", "iam"), "endpoint")
                 save(view, PENDING_CONFIG, PendingConfig(**sent))
-                return Response(warnings=() if ctx.vault_mode and sent["endpoint"] == ENDPOINT else (_NO_CREDENTIALS,))
+                if not ctx.vault_mode or sent["endpoint"] != ENDPOINT:
+                    return Response(warnings=(_NO_CREDENTIALS,))
+                return Response(warnings=() if await cloud_identity.is_allowed(view) else (cloud_identity.NOT_ALLOWED,))
             view.delete(PENDING_CONFIG)
         after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         check_url(after.endpoint.replace("{service}", "iam"), "endpoint")

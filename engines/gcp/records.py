@@ -15,6 +15,7 @@ from typing import Annotated
 
 import msgspec
 
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import Duration, StorageView, Text
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
@@ -126,8 +127,8 @@ class PendingDeletion(msgspec.Struct, frozen=True, kw_only=True):
 async def load_config(view: StorageView, *, allows_node: bool = False) -> Config:
     """Return the configuration. Raises FailedPrecondition if the engine has no credentials.
 
-    allows_node: without credentials, use the node's own identity if the endpoint is Google's. Issuing does so only in
-        Vault mode. Renewal and cleanup always do, so that what was issued is removed after the mode is turned off.
+    allows_node: without credentials, use the node's own identity if the endpoint is Google's. Renewal and cleanup
+        always do, so that what was issued is removed after the mount has lost that right.
     """
     config = await find(view, CONFIG, Config)
     if config is None and allows_node:
@@ -138,4 +139,12 @@ async def load_config(view: StorageView, *, allows_node: bool = False) -> Config
         raise FailedPrecondition(
             "no credentials are configured: write a service account key to config", details=MISSING_PREREQUISITE
         )
+    return config
+
+
+async def load_config_for_issuing(view: StorageView, *, vault_mode: bool) -> Config:
+    """Like `load_config`. It uses the node's identity only in Vault mode, and in a namespace that may."""
+    config = await load_config(view, allows_node=vault_mode)
+    if config.credentials is NODE_IDENTITY:
+        await cloud_identity.require(view)
     return config

@@ -13,6 +13,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.leases.repointing import Repointing
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -247,6 +248,8 @@ class KubernetesEngine:
                         f"{name} is missing: send it, or turn on Vault mode to use the node's own pod", field=name
                     )
         warnings = insecure.accept(_config_risks(config))
+        if await _lacks_identity(view, config):
+            warnings += (cloud_identity.NOT_ALLOWED,)
         if before.kubernetes_host != config.kubernetes_host and await view.get(CONFIG) is not None:
             previous = before.kubernetes_host or "the node's own cluster"
             repointing = Repointing(previous=previous, account_fields=(("account", "name"),))
@@ -418,6 +421,8 @@ class KubernetesEngine:
             context, view, CONFIG, Config, lambda config: config.kubernetes_host
         )
         config = _require_usable(config)
+        if await _lacks_identity(view, config):  # another server's lease may name any object
+            issuing_server.check_absence(context.private, config.kubernetes_host)
         if not await self._threads.undo(self._cluster.remove, config, account):
             issuing_server.check_absence(context.private, config.kubernetes_host)
 
@@ -431,7 +436,15 @@ def _config_risks(config: Config) -> list[insecure.Risk]:
 
 
 async def _config(view: StorageView) -> Config:
-    return _require_usable(await find(view, CONFIG, Config))
+    config = _require_usable(await find(view, CONFIG, Config))
+    if await _lacks_identity(view, config):
+        raise FailedPrecondition(cloud_identity.NOT_ALLOWED)
+    return config
+
+
+async def _lacks_identity(view: StorageView, config: Config) -> bool:
+    """Return whether the configuration needs the token of the node's pod, and the mount may not use it."""
+    return not (config.service_account_jwt or config.disable_local_ca_jwt or await cloud_identity.is_allowed(view))
 
 
 def _require_usable(config: Config | None) -> Config:

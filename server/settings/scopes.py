@@ -148,6 +148,7 @@ CLUSTER_SETTINGS: Mapping[str, ClusterSetting] = {
     "max_lease_ttl": _TTL,
     "default_lease_ttl": _TTL,
     "insecure_settings": _ALL_CLUSTERS,
+    "cloud_identity_namespaces": replace(_SET, across_clusters=True),
     "vault_mode": _INITIAL_MODE,
     "strict_rules": _INITIAL_MODE,
     "outbound_proxy.url": _manual("the outbound_proxy section", compared=bool),

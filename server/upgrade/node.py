@@ -30,6 +30,7 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
         "errors": [],
         "node_id": config.node_id,
         "cluster_address": config.cluster.advertise,
+        "cloud_identity_namespaces": config.cloud_identity_namespaces,
         "audit": _audit_problems(config, file, devices),
         "missing_libraries": [f"{setting}: {unmet.problem}" for setting, unmet in find_missing_libraries(config)],
     }

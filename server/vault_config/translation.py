@@ -101,6 +101,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "outbound_proxy": _read_proxy(top),
         **_read_plugins(top),
         "insecure_settings": top.text("insecure_settings"),
+        "cloud_identity_namespaces": top.strings("cloud_identity_namespaces"),
     }
     top.flag("strict_requests")  # a setting of 0.9.0, which has no effect
     mode, ui = _read_mode(top), _read_ui(top)

@@ -3,7 +3,10 @@
 Each subject has a module with its `DIFFERENCES`.
 """
 
-from holdfast.common.migration.stricter import engine_settings
+from holdfast.common.migration.stricter import engine_settings, trust
 from holdfast.common.migration.stricter.difference import Difference
 
-DIFFERENCES: tuple[Difference, ...] = (*engine_settings.DIFFERENCES,)
+DIFFERENCES: tuple[Difference, ...] = (
+    *engine_settings.DIFFERENCES,
+    *trust.DIFFERENCES,
+)

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from structlog.testing import capture_logs
 from support.fakes.google_cloud import GoogleCloud, google_cloud
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.node.cloud_identity import cloud_identity_for
 from support.node.core_node import CoreNode
 
 from holdfast.auth.azure import AzureMethod
@@ -413,6 +414,40 @@ async def test_only_vault_mode_uses_the_nodes_azure_identity(cloud: Cloud, outsi
     assert outside == [("169.254.169.254", ""), ("management.azure.com", "Bearer node")]
 
 
+async def copy_to_namespace(node: CoreNode, method: str, **role: Any) -> None:
+    """Enable a method in the namespace team/, with the configuration that it has in the root."""
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", f"team/sys/auth/{method}", {"type": method})
+    config = await node.ask("read", f"auth/{method}/config")
+    names = ("tenant_id", "resource", "jwks_url", "custom_endpoint")
+    await node.ask("update", f"team/auth/{method}/config", {name: config[name] for name in names if name in config})
+    await node.ask("update", f"team/auth/{method}/role/web", role)
+
+
+@pytest.mark.vault_mode(True)
+@pytest.mark.parametrize("source", ["google", "azure", "azure variables"])
+async def test_only_listed_namespaces_look_up_machines_as_the_node(
+    cloud: Cloud, google: GoogleCloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    if source == "azure variables":
+        monkeypatch.setenv("AZURE_CLIENT_ID", "node")
+        monkeypatch.setenv("AZURE_CLIENT_SECRET", "node-secret")
+    if source == "google":
+        method, role = "gcp", {"type": "gce", "bound_projects": "shop", "bound_labels": "env:prod"}
+        node = await gcp(google, **role)
+        signed = instance(google)
+    else:
+        method, role = "azure", {"bound_locations": "westeurope"}
+        node = await azure(cloud, **role)
+        signed = identity(node)
+    await copy_to_namespace(node, method, **role)
+    with pytest.raises(Unauthenticated):
+        await node.auth(f"team/auth/{method}/login", {"role": "web", "jwt": signed}, token="")
+    assert outside == []
+    with cloud_identity_for("team"):
+        await node.auth(f"team/auth/{method}/login", {"role": "web", "jwt": signed}, token="")
+
+
 def bearer_grant(authorization: str) -> Any:
     return json.loads(authorization.removeprefix("Bearer "))
 
@@ -470,7 +505,7 @@ def test_unusable_google_credentials_file_has_no_fallback(
 
 
 @pytest.mark.vault_mode(False)
-async def test_azure_variables_override_credentials_only_for_default_endpoints(
+async def test_azure_variables_supply_missing_credentials_only_for_default_endpoints(
     cloud: Cloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AZURE_CLIENT_ID", "node")
@@ -484,16 +519,18 @@ async def test_azure_variables_override_credentials_only_for_default_endpoints(
         grant = bearer_grant(outside[-1][1])
         return grant["client_id"], grant["client_secret"]
 
-    assert await credentials() == ("mount", "mount-secret")
     await node.ask("update", "sys/config/vault-mode", {"enabled": True})
-    assert await credentials() == ("node", "node-secret")
-    assert (await node.ask("read", "auth/azure/config"))["client_id"] == "mount"
-    assert await credentials(token_url="https://other.test/token") == ("mount", "mount-secret")
-    assert await credentials(token_url="", resource_manager_url="https://other.test") == ("mount", "mount-secret")
+    assert await credentials() == ("mount", "mount-secret")
+    assert await credentials(client_id="", client_secret="") == ("node", "node-secret")
+    assert (await node.ask("read", "auth/azure/config"))["client_id"] == ""
+    await node.ask("update", "auth/azure/config", {"resource_manager_url": "https://other.test"})
+    assert "write client_id" in await refused(node, "azure", identity(node))
 
 
 @pytest.mark.vault_mode(False)
-async def test_azure_variables_override_the_tenant_in_vault_mode(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_azure_variables_supply_only_a_missing_tenant_in_vault_mode(
+    cloud: Cloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("AZURE_TENANT_ID", "t-2")
     monkeypatch.setenv("AZURE_AD_RESOURCE", "other")
     node = await azure(cloud, bound_subscription_ids="sub-1")
@@ -505,10 +542,10 @@ async def test_azure_variables_override_the_tenant_in_vault_mode(cloud: Cloud, m
     with pytest.raises(InvalidArgument, match="tenant_id is missing"):
         await node.ask("update", "auth/azure/config", empty)
     await node.ask("update", "sys/config/vault-mode", {"enabled": True})
-    await refused(node, "azure", identity(node))
-    await node.ask("update", "auth/token/renew-self", token=(await login(node, "azure", other))["client_token"])
+    await refused(node, "azure", other)
+    await login(node, "azure", identity(node))
     await node.ask("update", "auth/azure/config", empty)
-    await login(node, "azure", other)
+    await node.ask("update", "auth/token/renew-self", token=(await login(node, "azure", other))["client_token"])
     monkeypatch.delenv("AZURE_TENANT_ID")
     with pytest.raises(FailedPrecondition, match="no valid tenant_id"):
         await login(node, "azure", other)

@@ -9,6 +9,8 @@ import jwt
 import pytest
 from support.fakes.issuer import Issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.node.attention import attention_paths
+from support.node.cloud_identity import cloud_identity_for
 from support.node.core_node import CoreNode
 from support.node.stored_state import findings
 
@@ -183,6 +185,58 @@ async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypat
         await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
         await log_in(node, "shop:web")
     assert len(rejected) == 1
+
+
+async def test_only_listed_namespaces_review_with_the_pods_token(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.auth.kubernetes.read_pod_credentials", lambda _url, ca_pem: (ca_pem, "pod-token"))
+    as_pod = []
+
+    def record(request: ReceivedRequest) -> tuple[int, bytes]:
+        as_pod.append("pod-token" in str(request.headers))
+        return api_server(request)
+
+    async def log_in_and_renew() -> None:
+        login = {"role": "web", "jwt": SIGNER.token(sub="shop:web")}
+        await node.auth("auth/token/renew-self", token=await node.token_by("team/auth/pods/login", login, token=""))
+
+    node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/auth/pods", {"type": "kubernetes"})
+    await node.ask("update", "team/auth/pods/role/web", {NAMES: "web", NAMESPACES: "shop"})
+    with stub_http_server(record) as url:
+        await node.ask("update", "team/auth/pods/config", {"kubernetes_host": url})
+        await log_in_and_renew()
+        with cloud_identity_for("team"):
+            await log_in_and_renew()
+    assert as_pod == [False, True, True]
+
+
+async def test_renewal_fails_only_if_the_api_server_says_that_the_account_is_gone() -> None:
+    async def renews(status: int, body: dict[str, Any]) -> bool:
+        lookup[:] = [(status, json.dumps(body).encode())]
+        try:
+            await node.auth("auth/token/renew-self", token=token)
+        except FailedPrecondition:
+            return False
+        return True
+
+    lookup: list[tuple[int, bytes]] = []
+    with stub_http_server(lambda request: lookup[0] if request.method == "GET" else api_server(request)) as url:
+        node = await node_with(url)
+        await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": url, "token_reviewer_jwt": "reviewer"})
+        await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
+        token = (await log_in(node, "shop:web"))["client_token"]
+        assert not await renews(404, {"kind": "Status", "reason": "NotFound"})
+        assert not await renews(200, {"metadata": {"uid": "another"}})
+        for status in (200, 401, 404, 503):
+            assert await renews(status, {}), status
+            assert await attention_paths(node) == ["auth/kubernetes/config"]
+            node.time += 2 * 24 * 3600
+        assert await renews(403, {"kind": "Status", "reason": "Forbidden"})
+        (finding,) = (await node.ask("read", "sys/diagnostics"))["findings"]
+        assert "get on serviceaccounts" in finding["remedy"]
+        assert await renews(200, {"metadata": {"uid": "shop:web"}})
+    assert (await findings(node), await attention_paths(node)) == ([], [])
 
 
 @pytest.mark.each_api

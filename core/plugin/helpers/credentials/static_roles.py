@@ -71,7 +71,7 @@ class StaticRoles[R: Any, S](Folder[R]):
         elif role.tries:
             role = msgspec.structs.replace(role, due=now)
         if stored is None:
-            await self._system(view, role)  # raises if the role's connection is missing
+            await self._check_connection(view, role)
         await manage(view, self._account(role), f"{self.path}/{name}")
         self._rotation.schedule(view, name, stored, role, now)
 
@@ -88,6 +88,10 @@ class StaticRoles[R: Any, S](Folder[R]):
         due = min(role.due, schedule.change_at(role, role.rotated)) if role.rotated else role.due
         subject = Subject.listed(Kind.STATIC_ROLE, f"{self.path}/{name}")
         return context.check_rotation(subject, datetime.fromtimestamp(due, UTC), role.problem)
+
+    async def _check_connection(self, view: StorageView, role: R) -> None:
+        """Raise an error if the role's connection is missing."""
+        await self._system(view, role)
 
     @abstractmethod
     async def _system(self, view: StorageView, role: R) -> S: ...
@@ -166,7 +170,7 @@ class StaticRoles[R: Any, S](Folder[R]):
             next_password=ctx.data["next_password"],
             rotated=unix_time(ctx.data["last_rotation"]) or now,
         )
-        await self._system(view, role)  # raises if the role's connection was not imported
+        await self._check_connection(view, role)
         await manage(view, self._account(role), f"{self.path}/{name}")
         role = _with_next_rotation(role, unix_time(ctx.data["next_rotation"]), now)
         self._rotation.adopt(view, name, await self.find(ctx, view), role, now)

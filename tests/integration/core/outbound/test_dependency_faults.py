@@ -208,6 +208,7 @@ def auth_files_with(pattern: str) -> set[str]:
 
 def test_every_fallback_has_a_case() -> None:
     with_own_test = {"common/ldap_renewal.py", "cert/crls.py", "gcp/existence.py", "github.py", "jwt/userinfo.py"}
+    with_own_test.add("kubernetes.py")  # any error starts its fallback
     assert auth_files_with(r"\bFallback\(") == {case.source for case in FALLBACK_CASES} | with_own_test
 
 

@@ -90,6 +90,7 @@ OTHER_FOUNDER = (
     OWN.replace("api: {", "api: {tls_min_version: tls13, tls_disable_client_certs: true, ")
     + """
 insecure_settings: forbid
+cloud_identity_namespaces: [team]
 plugin_allow_node_user: true
 seal: {on_quorum_return: peers}
 """
