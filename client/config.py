@@ -301,14 +301,11 @@ def _find_port_choice(environment: Mapping[str, str]) -> PortChoice | None:
     return PortChoice(portless[1]) if portless else None
 
 
-def find_certificates(text: str) -> list[str]:
-    """Return the PEM certificates in a text."""
-    return re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", text)
-
-
 def read_ca_directory(directory: Path) -> str:
     """Return the PEM certificates in all files of a directory. Raises LocalError if there are none."""
-    from holdfast.common.file_kinds import is_file  # every command imports this module, and few need that
+    # Every command imports this module, and few need these.
+    from holdfast.common.default_roots import find_certificates
+    from holdfast.common.file_kinds import is_file
 
     try:
         texts = [path.read_text(errors="replace") for path in sorted(directory.rglob("*")) if is_file(path)]

@@ -8,7 +8,7 @@ import grpc
 from holdfast.client.config import ClientConfig
 from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.client.transport.proxies import find_route
-from holdfast.client.transport.trust import default_roots
+from holdfast.common.default_roots import default_roots
 from holdfast.common.text_files import decode_text
 
 ANSWER_BYTES_MAX = 128 * 1024 * 1024

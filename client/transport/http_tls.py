@@ -6,7 +6,7 @@ from pathlib import Path
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.client.transport.trust import default_roots
+from holdfast.common.default_roots import default_roots
 from holdfast.common.text_files import decode_text
 from holdfast.common.tls import client_context
 

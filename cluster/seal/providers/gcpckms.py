@@ -23,6 +23,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials, read_private
 from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.common.default_roots import default_roots
 from holdfast.common.google_credentials import parse_credentials
 from holdfast.common.network.libraries import grpc_target
 from holdfast.common.proxy import node_proxy
@@ -143,7 +144,8 @@ def _open_channel(
     plugin_class = importlib.import_module("google.auth.transport.grpc").AuthMetadataPlugin
     scoped = add_scopes(credentials, scopes=None, default_scopes=transport.AUTH_SCOPES)
     tokens = grpc.metadata_call_credentials(plugin_class(scoped, token_request, transport.DEFAULT_HOST))
-    combined = grpc.composite_channel_credentials(ssl_credentials or grpc.ssl_channel_credentials(), tokens)
+    trust = ssl_credentials or grpc.ssl_channel_credentials("\n".join(default_roots()).encode() or None)
+    combined = grpc.composite_channel_credentials(trust, tokens)
     target, routing = _resolve(address)
     return grpc.secure_channel(target, combined, [*options, *routing.items()])
 

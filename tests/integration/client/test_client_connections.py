@@ -29,8 +29,8 @@ from holdfast.client.local.node import free_ports
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.transport import dialer
 from holdfast.client.transport.http_tls import tls_context
-from holdfast.client.transport.trust import GRPC_ROOTS_VARIABLE, default_roots
 from holdfast.common import http
+from holdfast.common.default_roots import GRPC_ROOTS_VARIABLE, default_roots
 from holdfast.server.certificates.pki import create_ca, issue_node
 
 HOST = "vault.invalid"

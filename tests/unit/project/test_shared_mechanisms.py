@@ -45,8 +45,8 @@ MECHANISMS = {
     "common/tls.py": (
         r"SSLContext\(",
         {
-            "client/transport/trust.py": "only parses certificates",
             "cluster/peer/tls.py": "connects only to nodes",
+            "common/default_roots.py": "only parses certificates",
             "core/plugin/helpers/ldap.py": "only checks a key",
             "server/join/client.py": "connects only to nodes",
         },

@@ -53,6 +53,13 @@ def test_wrap_round_trips_bound_to_cluster(kms: CloudKms, monkeypatch: pytest.Mo
     assert failure_of(one, binding_of("gcpckms", cluster_id="c-2"), blob).health is Health.WRONG_KEY
 
 
+def test_the_systems_cas_are_trusted(kms: CloudKms, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", raising=False)
+    monkeypatch.setenv("SSL_CERT_FILE", str(kms.ca_file))
+    one = provider(kms)
+    assert one.unwrap(one.wrap(KEY, BINDING), BINDING) == KEY
+
+
 def test_a_data_key_of_vaults_seal_is_unwrapped_without_associated_data(kms: CloudKms) -> None:
     wrapped = bytes(12) + AESGCM(kms.keys[NAME]).encrypt(bytes(12), KEY, None)
     script = f"""
@@ -68,9 +75,12 @@ sys.stdout.buffer.write(provider.unwrap_vault_key({wrapped!r}, ""))
     assert result.stdout == KEY
 
 
-@pytest.mark.parametrize("source", ["credentials_file", "GOOGLE_APPLICATION_CREDENTIALS"])
+@pytest.mark.parametrize(
+    ("source", "trust"),
+    [("credentials_file", "REQUESTS_CA_BUNDLE"), ("GOOGLE_APPLICATION_CREDENTIALS", "SSL_CERT_FILE")],
+)
 def test_workload_identity_federation_is_accepted_under_a_ca_without_key_usage(
-    kms: CloudKms, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
+    kms: CloudKms, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str, trust: str
 ) -> None:
     class TokenExchange(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -87,7 +97,9 @@ def test_workload_identity_federation_is_accepted_under_a_ca_without_key_usage(
     certificate = authority.issue(names=[x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
     (tmp_path / "server.pem").write_text(certificate.pem + certificate.key_pem)
     (tmp_path / "ca.pem").write_text(authority.pem)
-    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "ca.pem"))
+    for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
+        monkeypatch.delenv(variable, raising=False)
+    monkeypatch.setenv(trust, str(tmp_path / "ca.pem"))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "server.pem")
     with HTTPServer(("127.0.0.1", 0), TokenExchange) as server:

@@ -1,11 +1,11 @@
-"""The CAs that a client trusts when none is configured: gRPC's bundle and the system's."""
+"""The CAs that a gRPC channel or a client trusts when none is configured: gRPC's bundle and the system's."""
 
 import os
+import re
 import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-from holdfast.client.config import find_certificates
 from holdfast.common.file_kinds import is_file
 
 GRPC_ROOTS_VARIABLE = "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"
@@ -17,6 +17,11 @@ _SYSTEM_FILES = (
     "/etc/ssl/cert.pem",
 )
 """Where distributions keep their CAs. A Python that brings its own OpenSSL looks elsewhere."""
+
+
+def find_certificates(text: str) -> list[str]:
+    """Return the PEM certificates in a text."""
+    return re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", text)
 
 
 def default_roots() -> list[str]:
