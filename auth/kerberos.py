@@ -51,7 +51,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.internal.accounts import UNDATED, Account
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.internal.needs import LDAP3
@@ -156,7 +156,7 @@ class KerberosMethod:
 
     async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:  # noqa: ARG002
         """Return the same for every login, because the mount has no users that could be deleted."""
-        return Account(created=UNDATED)
+        return Account(id="")
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login with the user's last known LDAP groups."""

@@ -207,7 +207,7 @@ class LdapMethod:
         """Return a login's user, who can have a mapping under both the typed name and the directory's."""
         names = {metadata.get("username", ""), metadata.get(_USER_ENTRY, "")}
         times = [(await _USER_MAPPINGS.load_account(view, name)).created for name in names]
-        return Account(created=max(filter(None, times)))
+        return Account(id="", created=max(times))
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login with the user's last known LDAP groups."""

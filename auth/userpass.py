@@ -38,7 +38,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.core.plugin.internal.accounts import Account, CreationTime
+from holdfast.core.plugin.internal.accounts import Account, AccountId, CreationTime
 from holdfast.core.plugin.internal.layout import Layout, Load, ObjectKind, Owner
 from holdfast.proto.errors import InvalidArgument
 
@@ -96,6 +96,8 @@ class _User(Redacted, frozen=True, kw_only=True):
     has_imported_password: bool = False
     """Whether the password is still the one that Vault had, even if a login has replaced its hash."""
     account_created: CreationTime = msgspec.UNSET
+    account_id: AccountId = msgspec.UNSET
+    """The core reads it to validate the user's tokens (`core/tokens/users.py`)."""
 
 
 _USER_OBJECTS = ObjectKind("user", "users/")

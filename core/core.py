@@ -204,7 +204,8 @@ class Core:
         side_effects = SideEffectRunner(committer, guards.check_side_effects)
         token_locks = committer.limits.new_write_locks("token_locks")
         guards.limits.add(*side_effects.limits, token_locks.limit)
-        postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order)
+        methods = hooks_by_type(self._plugins.methods)
+        postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order, methods)
         backends = self._plugins.binary
         effects = admission.contexts.effects
         self._stages = WriteStages(

@@ -36,7 +36,7 @@ from holdfast.auth.common.rejections import LoginRejected, LoginRejectedWithoutG
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import common, contained
-from holdfast.core.plugin.internal.accounts import UNDATED, Account
+from holdfast.core.plugin.internal.accounts import NO_ACCOUNT, Account, account_of
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EnginePresentation, Format, masked, unmasked
 
@@ -122,10 +122,10 @@ class ApproleMethod:
 
     async def account_of_login(self, metadata: Mapping[str, str], view: StorageView) -> Account:
         """Return a login's role."""
-        role = await ROLES.load(view, metadata.get("role_name", ""))
-        if role is None:
-            return Account(created=None)
-        return Account(created=role.account_created or UNDATED, alias=role.role_id)
+        name = metadata.get("role_name", "")
+        if not name or (role := await load_role(view, name)) is None:
+            return NO_ACCOUNT
+        return account_of(role, alias=role.role_id, networks=role.secret_id_bound_cidrs)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the role's current parameters."""

@@ -26,7 +26,7 @@ from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
-from holdfast.core.plugin.internal.accounts import CreationTime
+from holdfast.core.plugin.internal.accounts import AccountId, CreationTime
 from holdfast.core.plugin.local_storage import local_storage
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Capture
 from holdfast.core.plugin.records import decoded, find
@@ -67,6 +67,7 @@ class Role(Redacted, frozen=True, kw_only=True):
     hmac_key: str = ""
     format: int = 1
     account_created: CreationTime = msgspec.UNSET
+    account_id: AccountId = msgspec.UNSET
 
 
 class SecretId(Redacted, frozen=True, kw_only=True):

@@ -1,12 +1,13 @@
 """Maps the users and groups of an external identity provider to policies.
 
 users/<name>, groups/<name>   an `Entry`
-deleted-users/<name>          the last `Deletion` of a user's mapping
+deleted-users/<name>          a `Deletion`, in data from below feature level 9
 """
 
 import unicodedata
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -19,11 +20,11 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import root_risks
-from holdfast.core.plugin.internal.accounts import UNDATED, Account, Deletion
+from holdfast.core.plugin.internal.accounts import UNDATED, Account
 from holdfast.core.plugin.internal.layout import ObjectKind
 from holdfast.core.plugin.internal.replicas import lacks_primary
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.records import decoded, find, save
+from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import InvalidArgument
 
 POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.", if_empty=IfEmpty.NOTHING)}
@@ -49,6 +50,13 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     """The policies as a client wrote them in the parameter `value`."""
     is_null: bool = False
     """Whether a client wrote null to `value`, which Vault then returns."""
+
+
+class Deletion(msgspec.Struct, frozen=True, kw_only=True):
+    """When a user's mapping was deleted. It is only read, so that the subscriptions which it ended stay so."""
+
+    format: int = 1
+    mapping_deleted: datetime
 
 
 def requested_name(ctx: HandlerContext) -> str:
@@ -128,15 +136,11 @@ class Entries(Records[Entry]):
         )
 
     async def load_account(self, view: StorageView, name: str) -> Account:
-        """Return a provider's user, who exists without a mapping, and counts as another after its deletion."""
+        """Return a provider's user, who is the same with or without a mapping."""
         deletion = None
         with suppress(InvalidArgument):  # no mapping can have such a name
             deletion = await find(view, _DELETED_USERS + name, Deletion) if name else None
-        return Account(created=UNDATED if deletion is None else deletion.mapping_deleted)
-
-    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: Entry) -> None:  # noqa: ARG002
-        if self.folder == "users":
-            save(view, _DELETED_USERS + self.named(ctx), Deletion(mapping_deleted=ctx.now))
+        return Account(id="", created=UNDATED if deletion is None else deletion.mapping_deleted)
 
     async def build_record(
         self,

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 
@@ -19,7 +19,8 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
-from holdfast.core.plugin.internal.accounts import UNDATED, Account, CreationTime
+from holdfast.core.plugin.internal.account_ids import new_account_id
+from holdfast.core.plugin.internal.accounts import Account, AccountRecord, account_of
 from holdfast.core.plugin.internal.labels import label_of
 from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.presentation import Capture, Presentation, Reference
@@ -48,7 +49,7 @@ class Records[T: msgspec.Struct](ABC):
     """The parameters that a write through Vault's API resets if it omits them."""
 
     _are_accounts = False
-    """Whether the records are users or roles, which have the field `account_created`."""
+    """Whether the records are users or roles, which are `AccountRecord`s."""
 
     def __init__(
         self,
@@ -142,8 +143,7 @@ class Records[T: msgspec.Struct](ABC):
 
     async def load_account(self, view: StorageView, name: str) -> Account:
         """Return what identifies a user or a role, for the hook `account_of_login`."""
-        record = await self.load(view, name)
-        return Account(created=None if record is None else _creation_time(record) or UNDATED)
+        return account_of(cast("AccountRecord | None", await self.load(view, name)))
 
     async def names(self, view: StorageView, limit: int | None = None) -> Sequence[str]:
         """The names in alphabetical order: all of them, or an arbitrary `limit`."""
@@ -180,8 +180,7 @@ class Records[T: msgspec.Struct](ABC):
             raise FailedPrecondition(f"the limit of {self._count_max} {self._plural} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
         if self._are_accounts:
-            created = ctx.now if before is None else _creation_time(before)
-            record = msgspec.structs.replace(record, account_created=created)
+            record = await _with_identity(ctx, view, record, cast("AccountRecord | None", before))
         warnings = (*warnings, *insecure.accept(self.grant_risks(record)))
         self.put(view, name, record)
         return Response(warnings=warnings, status=200 if ctx.vault_api and self.warns_in_vault(record) else 0)
@@ -197,6 +196,11 @@ class Records[T: msgspec.Struct](ABC):
         return Response()
 
 
-def _creation_time(record: Any) -> CreationTime:
-    created: CreationTime = record.account_created
-    return created
+async def _with_identity[T: msgspec.Struct](
+    ctx: HandlerContext, view: StorageView, record: T, before: AccountRecord | None
+) -> T:
+    """Return a user or role with the ID and the creation time of the one that it updates, or else with new ones."""
+    if before is not None:
+        return msgspec.structs.replace(record, account_id=before.account_id, account_created=before.account_created)
+    account_id = await new_account_id(view, ctx.random_bytes)
+    return msgspec.structs.replace(record, account_id=account_id, account_created=ctx.now)

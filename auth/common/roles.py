@@ -31,7 +31,7 @@ from holdfast.core.plugin.fields import coerce_text
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.core.plugin.internal.accounts import CreationTime
+from holdfast.core.plugin.internal.accounts import AccountId, CreationTime
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -90,6 +90,7 @@ class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     params: TokenParams = TokenParams()
     account_created: CreationTime = msgspec.UNSET
+    account_id: AccountId = msgspec.UNSET
 
     def risks(self) -> Sequence[insecure.Risk]:
         """Return the role's insecure settings (`common/insecure.py`)."""

@@ -2,8 +2,8 @@
 
 Each step is one bounded transaction, so the next leader can continue the work.
 
-The leader sweeps expired tokens hourly, on becoming leader, and after a disabled mount is deleted. It scans a page in
-one transaction and deletes in another, so that tokens in use cause no conflicts.
+The leader sweeps expired tokens hourly, on becoming leader, and after a disabled mount or a user is deleted. It scans a
+page in one transaction and deletes in another, so that tokens in use cause no conflicts.
 """
 
 from bisect import bisect_right
@@ -15,6 +15,7 @@ from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
+from holdfast.core.background.deleted_users import UserChanges, revoke_batch_leases
 from holdfast.core.background.garbage_collection import PIECE, GarbageCollector, RemovedMounts
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.identity.mfa import logins as mfa_logins
@@ -25,6 +26,7 @@ from holdfast.core.logins import lockout
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.tokens.tidy import page, sweep
+from holdfast.core.tokens.users import has_users
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import (
     checked_job,
@@ -47,6 +49,8 @@ class _Cursor(NamedTuple):
 
     scope: str | None
     after: str
+    mounts: tuple[str, ...] = ()
+    """Once its tokens are done, the auth methods whose batch tokens' leases remain. `after` is then in the first."""
 
 
 _BEGINNING = _Cursor(None, "")
@@ -76,6 +80,8 @@ class Housekeeper:
         self._runtime = runtime
         self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
         self._collector = GarbageCollector(self._index, removed_mounts)
+        self._users = UserChanges(consensus)
+        self._index.on_clear(self._users.clear)
         self._term = -1
         self._cursor = _BEGINNING
         self._swept_for = 0
@@ -109,6 +115,9 @@ class Housekeeper:
             return False  # a token's parent may not have been imported yet
         if self._cursor == _BEGINNING:
             dropped = self._collector.dropped  # disabling an auth method invalidates its tokens and their leases
+            tables = await self._index.tables()
+            if await self._users.may_include_deletion(txn, tables, is_secondary=self._secondary()):
+                self._sweep_due_s = self._runtime.monotonic()
             if self._runtime.monotonic() < self._sweep_due_s and dropped == self._swept_for:
                 return False
             self._swept_for = dropped
@@ -117,19 +126,42 @@ class Housekeeper:
     async def _sweep(self) -> bool:
         """Delete a page of one namespace's expired tokens, user lockouts, pending MFA logins and OIDC data."""
         txn = self._transaction()
-        scopes, done = (await self._index.tables()).scopes, self._cursor.scope
+        tables = await self._index.tables()
+        scopes, done = tables.scopes, self._cursor.scope
         position = 0 if done is None else bisect_right(scopes, done, key=lambda scope: scope.path)
         if position == len(scopes):
             self._cursor, self._sweep_due_s = _BEGINNING, self._runtime.monotonic() + SWEEP_S
             return False
         scope, now = scopes[position], self._runtime.now()
+        if self._cursor.mounts:
+            await self._sweep_batch_leases(txn, scope, now)
+            return True
         report = self._runtime.on_inconsistent
         after = await checked_job(txn, self._sweep_tokens(txn, scope, now), report)
         swept = await checked_job(txn, self._sweep_logins(txn, scope, now), report)
-        if await self._commit(txn):
-            finished = not after and swept < PIECE
-            self._cursor = _Cursor(scope.path if finished else self._cursor.scope, after)
+        if not await self._commit(txn):
+            return True
+        if after or swept >= PIECE:
+            self._cursor = _Cursor(done, after)
+            return True
+        mounts = tables.mounts[scope].mounts.values() if scope in tables.mounts else ()
+        self._continue_with(scope, tuple(mount.uuid for mount in mounts if has_users(mount)))
         return True
+
+    async def _sweep_batch_leases(self, txn: Transaction, scope: Scope, now: datetime) -> None:
+        cursor, scan, report = self._cursor, self._transaction(), self._runtime.on_inconsistent
+        revoking = revoke_batch_leases(scan, txn, cursor.mounts[0], cursor.after, now)
+        after = await checked_job(txn, checked_job(scan, revoking, report), report)
+        if not await self._commit(txn):
+            return
+        if after:
+            self._cursor = cursor._replace(after=after)
+        else:
+            self._continue_with(scope, cursor.mounts[1:])
+
+    def _continue_with(self, scope: Scope, mounts: tuple[str, ...]) -> None:
+        """Go on to the batch tokens' leases of a namespace's auth methods or, without any, to the next namespace."""
+        self._cursor = _Cursor(self._cursor.scope if mounts else scope.path, "", mounts)
 
     async def _sweep_tokens(self, txn: Transaction, scope: Scope, now: datetime) -> str:
         """Delete the expired tokens in the next page, and return the next cursor."""

@@ -9,7 +9,7 @@ from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, delete_site_records, directory, directory_for_mount
 from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
-from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
+from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity, is_linked
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -23,6 +23,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.storage.feature_level import FeatureLevel
 
 _FIELDS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
@@ -121,7 +122,13 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
             await _check_name_is_free(ctx, view, alias)
     canonical_id = ctx.data["canonical_id"] or ctx.data["entity_id"]
     is_unchanged = existing is not None and msgspec.structs.replace(existing, updated=ctx.now) == alias
+    was_linked = existing is not None and owner is not None and is_linked(existing, owner)
+    links = was_linked or existing is None or is_renamed or bool(canonical_id)
+    if await view.feature_level() >= FeatureLevel.V0_10:
+        alias = msgspec.structs.replace(alias, is_linked=links)
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
+        if alias.is_linked and not was_linked:
+            await _put(ctx, entities, owner, alias, canonical_id)
         return Response()
     is_reassigned = is_renamed or owner is None or canonical_id not in ("", owner.id, *owner.merged)
     if is_reassigned:

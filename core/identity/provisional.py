@@ -54,6 +54,8 @@ async def publish(txn: Transaction, scope: Scope, *, limit: int) -> None:
         if entity is None:
             continue
         local.drop_entity(entity)
+        if not entity.aliases:  # its user was deleted, and the name has logged in again
+            continue
         [alias] = entity.aliases
         shared = Directory(txn.view(identity_prefix(scope)), Site(txn, scope, alias.site) if alias.site else None)
         if await shared.moved(entity_id) is not None:  # an earlier attempt reached the primary

@@ -2,7 +2,7 @@
 
 import enum
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import msgspec
 
@@ -55,6 +55,12 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
 
     A merge does not count. Notifications compare it, so that a reversed change does not revive a subscription.
     """
+    account_id: str | msgspec.UnsetType = msgspec.UNSET
+    """The stored user whose login created it (`core/logins/succession.py`). Unset for the empty ID."""
+    is_linked: bool | msgspec.UnsetType = msgspec.UNSET
+    """Whether it applies to any account of its name. Read it with the function `is_linked`."""
+    former_entities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """The entities of earlier users of its name, whose MFA requirements apply to its own entity too."""
 
     def __repr__(self) -> str:
         return f"<Alias {self.id}>"
@@ -93,8 +99,25 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     """Only its groups have changed since this storage revision. `Directory` sets it."""
     format: int = FORMAT
 
+    @property
+    def former_entities(self) -> list[str]:
+        """The `former_entities` of all its aliases."""
+        return [entity_id for alias in self.aliases for entity_id in alias.former_entities or ()]
+
     def __repr__(self) -> str:
         return f"<Entity {self.id}>"
+
+
+def is_linked(alias: Alias, entity: Entity) -> bool:
+    """Return whether an operator gave an entity this alias, and not a login.
+
+    An alias from Vault or from below feature level 9 does not record that. But a login creates an alias and its entity
+    in one step, so an operator has linked two that were created apart, unless a merge brought them together.
+    """
+    if alias.is_linked is not msgspec.UNSET or alias.account_id:
+        return alias.is_linked is True
+    is_created_apart = abs(alias.created - entity.created) >= timedelta(milliseconds=1)
+    return alias.custom_metadata_written or (is_created_apart and not entity.merged)
 
 
 def with_former_names(entity: Entity, names: Iterable[str]) -> Entity:

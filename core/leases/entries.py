@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from holdfast.core.tokens.users import User
 from holdfast.storage.decoding import FORMAT, decode_record
 
 EXPLICIT_SUFFIX = "-explicit"
@@ -65,6 +66,8 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     token: str = ""
     token_expires_at: datetime | None = msgspec.field(default=None, name="token_ends")
     auth_mount: str = ""
+    user: User | msgspec.UnsetType = msgspec.UNSET
+    """The user of `auth_mount` to whom that batch token was issued. Deleting the user revokes the lease."""
     entity_id: str | msgspec.UnsetType = msgspec.UNSET
     renewed: datetime | None = None
     renewable: bool = True

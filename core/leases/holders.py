@@ -7,6 +7,7 @@ import msgspec
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.scope import scope_of_local
 from holdfast.core.mounts.table import find_mount_table
+from holdfast.core.tokens import users
 from holdfast.core.tokens.validity import load_valid_token
 from holdfast.storage.transaction import Transaction
 
@@ -27,6 +28,8 @@ class Holders:
             return False, entry.token_expires_at
         mounted = await self._auth_methods(entry.tokens)
         if entry.auth_mount and entry.auth_mount not in mounted:
+            return True, None
+        if entry.user and await users.is_deleted(self._txn, entry.tokens, entry.auth_mount, entry.user):
             return True, None
         if not entry.token:
             return False, entry.token_expires_at

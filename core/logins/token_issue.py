@@ -7,18 +7,22 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
+from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.identity.sites import site_of
 from holdfast.core.identity_templates import EntityPolicies, Subject
+from holdfast.core.logins.succession import retire_aliases
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
+from holdfast.core.plugin.internal.accounts import ACCOUNT_ID
 from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.token_origins import LoginAlias
 from holdfast.core.tokens import store, tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import auth_of
 from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
+from holdfast.core.tokens.users import has_users
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
@@ -59,6 +63,7 @@ async def resolve_entity(
     if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups, site):
         identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata
+    succession = await retire_aliases(txn, Directory(identity, site), login, at) if has_users(at.mount) else None
     entity_id = await entity_of_login(
         identity,
         at.mount.accessor,
@@ -72,6 +77,8 @@ async def resolve_entity(
         claimed_name="" if without_primary else login.claimed_name or "",  # a name is not worth a failed login
         site=site,
     )
+    if succession is not None:
+        await succession.record(Directory(identity, site), entity_id, at.mount.accessor)
     return entity_id, await cached_policies_of(txn, at.scope, entity_id)
 
 
@@ -116,7 +123,7 @@ async def issue(
         bound_cidrs=login.bound_cidrs,
         display_name=_display_name(at.mount_path, login.display_name),
         metadata=login.metadata,
-        renewal_data=login.known,
+        renewal_data=login.known if type_ is TokenType.SERVICE else _known_to_batch_token(login, mount),
         path=at.path,
         mount=mount.uuid,
         entity_id=entity_id,
@@ -127,6 +134,11 @@ async def issue(
     else:
         token = await store.create(txn.view(tokens_prefix(scope)), entry, random_bytes, scope)
     return entry, auth_of(entry, now, token, identity_policies), warnings
+
+
+def _known_to_batch_token(login: Login, mount: Mount) -> dict[str, str]:
+    """A batch token is never renewed, but it ends with its user."""
+    return {ACCOUNT_ID: login.known[ACCOUNT_ID]} if ACCOUNT_ID in login.known and has_users(mount) else {}
 
 
 def token_type(login: Login, mount: Mount) -> TokenType:

@@ -7,7 +7,6 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
-from holdfast.core.notifications.logins import Loss
 from holdfast.core.notifications.messages import GapReason
 from holdfast.core.notifications.outbox import Outbox
 from holdfast.core.notifications.owner_access import OwnerAccess
@@ -31,8 +30,6 @@ class AccessChanges:
     """
 
     def __init__(self, services: Services, outbox: Outbox, on_change: Callable[[Collection[str]], None]) -> None:
-        self.deleted_owners: dict[str, Subscription] = {}
-        """By ID, the subscriptions whose `Loss.PLUGIN_USER` remains to be stored."""
         self._services = services
         self._outbox = outbox
         self._on_change = on_change
@@ -59,8 +56,6 @@ class AccessChanges:
         """Take the access by which an event was decided, or the current one. Raises Inconsistent."""
         if access.loss is not None and self._outbox.progress[subscription.id].gap is None:
             self._outbox.add_gap([subscription.id], GapReason.ACCESS)  # it waits until the access returns
-        if access.loss is Loss.PLUGIN_USER and subscription.login and not subscription.login.is_deleted:
-            self.deleted_owners[subscription.id] = subscription
         seen = self._seen.get(subscription.id)
         if seen is not None and seen.access is access:
             return

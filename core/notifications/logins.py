@@ -1,11 +1,11 @@
 """Decides whether a subscription's owner still has access.
 
 A subscription outlives its owner's token only if that token came directly from a login, and the auth method can confirm
-the login from its own storage (`login_now`). Every other subscription needs the token to be valid.
+the login (`login_now`) and identify its account (`account_of_login`) from its own storage. Every other subscription
+needs the token to be valid.
 
-A loss is final because it cannot be undone in storage, not because someone noticed it: a user, a role or an alias that
-is created again, or moved back, has a new time, and the subscription has the old one. A Python plugin has no such
-time (`account_of_login`), so the leader stores the loss when it notices it.
+A loss is final because it cannot be undone in storage, not because someone noticed it: a user or role that is created
+again has another ID than the subscription, and an alias that is moved back has another time.
 """
 
 import enum
@@ -26,7 +26,7 @@ from holdfast.core.plugin import Engine, LoginDenied
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers import holder_credentials
 from holdfast.core.plugin.helpers.imported import IMPORTED
-from holdfast.core.plugin.internal.accounts import UNDATED, Account
+from holdfast.core.plugin.internal.accounts import UNDATED, Account, recorded_account_id
 from holdfast.core.plugin.internal.context import Caller
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.policy_names import DEFAULT_POLICY
@@ -38,10 +38,9 @@ from holdfast.storage.transaction import Transaction
 
 UNCONFIRMED = "permission denied: the token's user, role or alias was deleted or has changed: log in again"
 
-UNDISTINGUISHED_USER = (
-    "messages are sent, but the owner's plugin cannot tell its user from a later one with the same name, so they can"
-    " outlast the user's deletion. Set the URL with a login to a built-in auth method, such as AppRole, or delete the"
-    " subscription before the user"
+OTHER_ADDRESS = (
+    "permission denied: the token's user or role admits no login from this address, so the subscription would send"
+    " nothing: set the URL from an address that it admits"
 )
 
 _NEWER_ACCOUNT = (
@@ -50,7 +49,7 @@ _NEWER_ACCOUNT = (
     " and create it again"
 )
 
-_UNKNOWN_ACCOUNT = Account(created=UNDATED)
+_UNKNOWN_ACCOUNT = Account(id="")
 
 
 class Loss(enum.Enum):
@@ -59,9 +58,9 @@ class Loss(enum.Enum):
     TOKEN = "the owner's token has expired or was revoked"  # noqa: S105
     AUTH_METHOD = "the owner's auth method was disabled"
     ACCOUNT = "the owner's user or role was deleted"
-    PLUGIN_USER = "the owner's plugin rejected the login, and a record such as its user or role was missing"
     ALIAS = "the owner's entity or alias was deleted, or the alias was moved or renamed"
     LOGIN = "the owner's login would now be rejected, lack a policy or get another entity"
+    ADDRESS = "the owner's user or role does not admit the address from which the URL was set"
     RIGHTS = (
         "the owner may see none of the selected types. Check its policies, its entity, the network rules and the"
         " namespace's lock"
@@ -70,7 +69,7 @@ class Loss(enum.Enum):
     @property
     def is_final(self) -> bool:
         """Whether only a new owner can end it."""
-        return self not in (Loss.LOGIN, Loss.RIGHTS)
+        return self not in (Loss.LOGIN, Loss.ADDRESS, Loss.RIGHTS)
 
     @property
     def text(self) -> str:
@@ -86,7 +85,6 @@ class Confirmation(NamedTuple):
     gained_policies: frozenset[str]
     """Those that a login would now have besides the token's."""
     expires: datetime
-    warnings: tuple[str, ...] = ()
 
 
 class OwnerLogins:
@@ -114,19 +112,19 @@ class OwnerLogins:
         self, txn: Transaction, scope: Scope, subscription: Subscription, now: datetime
     ) -> Confirmation | Loss:
         """Decide on the current state. scope: the namespace of the owner's token."""
-        owner = subscription.owner
-        expires = await _find_expiry(txn, scope, owner.accessor, now) if subscription.needs_token else store.NEVER
+        owner, login = subscription.owner, subscription.login
+        table = None if login is None else await find_mount_table(txn, scope)
+        mount = None if table is None or login is None else table.by_uuid.get(login.mount_uuid)
+        needs_token = subscription.needs_token or (mount is not None and not self._identifies_accounts(mount))
+        expires = await _find_expiry(txn, scope, owner.accessor, now) if needs_token else store.NEVER
         if expires is None:
             return Loss.TOKEN
-        if (login := subscription.login) is None:
+        if login is None:
             return Confirmation(frozenset(), expires)
-        table = await find_mount_table(txn, scope)
-        if table is None or (mount := table.by_uuid.get(login.mount_uuid)) is None:
+        if mount is None:
             return Loss.AUTH_METHOD
-        if login.is_deleted:
-            return Loss.PLUGIN_USER
         account = await self._load_account(txn, scope, mount, login)
-        if account.created != (login.account_created or UNDATED):
+        if login.is_deleted or not _is_owners(account, login):
             return Loss.ACCOUNT
         if login.is_direct:
             alias = await _find_alias(txn, scope, owner.entity_id, mount)
@@ -134,11 +132,13 @@ class OwnerLogins:
                 return Loss.ALIAS
             if account.alias and account.alias.lower() != alias.name.lower():
                 return Loss.LOGIN
+            if not contained(owner.remote_address, account.networks):
+                return Loss.ADDRESS
         gained = await self._find_gained_policies(txn, scope, mount, login, owner.remote_address)
-        if isinstance(gained, Loss):
-            return gained
-        is_undistinguished = login.is_direct and self._methods[mount.type].account_of_login is None
-        return Confirmation(gained, expires, (UNDISTINGUISHED_USER,) if is_undistinguished else ())
+        return gained if isinstance(gained, Loss) else Confirmation(gained, expires)
+
+    def _identifies_accounts(self, mount: Mount) -> bool:
+        return self._methods.get(mount.type, NO_HOOKS).account_of_login is not None
 
     async def _describe(self, txn: Transaction, caller: Caller, entry: TokenEntry, mount: Mount) -> OwnerLogin:
         facts = {key: value for key, value in entry.renewal_data.items() if key not in holder_credentials.KEYS}
@@ -146,16 +146,15 @@ class OwnerLogins:
             mount_uuid=mount.uuid,
             metadata={**entry.metadata, **facts},
             policies=tuple(policy for policy in entry.policies if policy != DEFAULT_POLICY),
-            is_direct=entry is caller.token and IMPORTED not in facts,
+            is_direct=entry is caller.token and IMPORTED not in facts and self._identifies_accounts(mount),
         )
         account = await self._load_account(txn, caller.scope, mount, login)
         is_imported = IMPORTED in facts  # its role was then created by the import
-        if account.created is not None and account.created > entry.created and not is_imported:
+        if account.id == "" and account.created > entry.created and not is_imported:
             raise PermissionDenied(_NEWER_ACCOUNT)
         alias = await _find_alias(txn, caller.scope, caller.entity_id, mount) if login.is_direct else None
-        return replace(
-            login, account_created=account.created or UNSET, alias_assigned=alias.assigned if alias else UNSET
-        )
+        created = account.created if account.id == "" else UNSET
+        return replace(login, account_created=created, alias_assigned=alias.assigned if alias else UNSET)
 
     async def _load_account(self, txn: Transaction, scope: Scope, mount: Mount, login: OwnerLogin) -> Account:
         load = self._methods.get(mount.type, NO_HOOKS).account_of_login
@@ -168,27 +167,22 @@ class OwnerLogins:
         hooks = self._methods.get(mount.type, NO_HOOKS)
         if hooks.login_now is None:
             return Loss.LOGIN
-        missing_before = _count_missing_records(txn)
         try:
             current = await hooks.login_now(login.metadata, txn.view(mount.records(scope)))
-        except LoginDenied:
-            current = None
-        except FailedPrecondition:  # the role has a setting that this node forbids
+        except LoginDenied, FailedPrecondition:  # the latter if the role has a setting that this node forbids
             return Loss.LOGIN
-        if current is None:
-            # The hook gives no reason. If it found all that it read, its user still exists, and may only be locked.
-            is_deleted = hooks.account_of_login is None and _count_missing_records(txn) > missing_before
-            return Loss.PLUGIN_USER if is_deleted else Loss.LOGIN
-        if not set(current.policies).issuperset(login.policies):
+        if current is None or not set(current.policies).issuperset(login.policies):
             return Loss.LOGIN
         if login.is_direct and not contained(address, current.bound_cidrs):
-            return Loss.LOGIN
+            return Loss.ADDRESS
         return frozenset(current.policies) - {*login.policies, DEFAULT_POLICY}
 
 
-def _count_missing_records(txn: Transaction) -> int:
-    """Return how many of the records that a transaction has read do not exist."""
-    return sum(not revision for revision in txn.revisions.values())
+def _is_owners(account: Account, login: OwnerLogin) -> bool:
+    """Return whether an account is the one that logged in. Without IDs, the creation times decide."""
+    if account.id != recorded_account_id(login.metadata):
+        return False
+    return bool(account.id) or account.created == (login.account_created or UNDATED)
 
 
 async def _find_alias(txn: Transaction, scope: Scope, entity_id: str, mount: Mount) -> Alias | None:

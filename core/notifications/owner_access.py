@@ -58,7 +58,6 @@ class OwnerAccess:
 
     loss: Loss | None = None
     warnings: tuple[str, ...] = ()
-    """About the owner's login."""
     event_types: frozenset[str] = frozenset()
     """The selected ones whose routes the owner may use."""
     has_attention: bool = False
@@ -164,7 +163,6 @@ class OwnerAdmission:
         )
         granting = sorted(rule.pattern for rule in policies[0].rules if rule.granted_types)
         return OwnerAccess(
-            warnings=confirmed.warnings,
             event_types=frozenset(admitted.keys() - {ATTENTION_ROUTE}),
             has_attention=ATTENTION_ROUTE in admitted,
             guards=[self._to_guard(read) for read in reads],

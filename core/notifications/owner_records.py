@@ -12,13 +12,13 @@ class OwnerLogin(Redacted, frozen=True, kw_only=True):
 
     mount_uuid: str
     metadata: dict[str, str]
-    """What the auth method needs to find the user or the role."""
+    """What the auth method needs to find the user or the role, and the ID of that account."""
     policies: tuple[str, ...]
     is_direct: bool = False
     """Whether it issued the owner's token itself, and not an ancestor. Vault's logins record too little to count."""
     account_created: datetime | UnsetType = UNSET
-    """`Account.created` of its user or role. Unset in data from below level 8, where every account is `UNDATED`."""
+    """`Account.created` of a user or role with the empty ID. Unset means `UNDATED`."""
     alias_assigned: datetime | UnsetType = UNSET
     """`Alias.assigned` of the alias through which a direct login got its entity."""
     is_deleted: bool = False
-    """Whether the leader has seen `Loss.PLUGIN_USER`."""
+    """Whether a leader saw that a plugin's user was missing. Only data from below feature level 9 has it."""

@@ -6,7 +6,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.notifications.filters import selects_type
-from holdfast.core.notifications.logins import UNCONFIRMED, UNDISTINGUISHED_USER, Loss
+from holdfast.core.notifications.logins import OTHER_ADDRESS, UNCONFIRMED, Loss
 from holdfast.core.notifications.messages import ITEM_TYPES
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.rights import OwnerRights
@@ -35,17 +35,14 @@ class Ownership:
         await self._check_owner(ctx, subscription)
         logins = self._rights().logins
         subscription = replace(subscription, owner=requester_of(ctx), login=await logins.find(tree, ctx.caller))
-        if isinstance(await logins.confirm(tree, ctx.caller.scope, subscription, ctx.now), Loss):
-            raise PermissionDenied(UNCONFIRMED)
+        if isinstance(loss := await logins.confirm(tree, ctx.caller.scope, subscription, ctx.now), Loss):
+            raise PermissionDenied(OTHER_ADDRESS if loss is Loss.ADDRESS else UNCONFIRMED)
         return subscription
 
     async def list_warnings(self, subscription: Subscription) -> tuple[str, ...]:
         """Return the warnings about a write's filters. Only they mention unnamed types, which may be unwanted."""
         rights = self._rights()
-        warnings = await rights.list_warnings(subscription)
-        if set(warnings) - {UNDISTINGUISHED_USER}:
-            return warnings
-        return (*await rights.list_unnamed_types(subscription), *warnings)
+        return await rights.list_warnings(subscription) or tuple(await rights.list_unnamed_types(subscription))
 
     async def _check_owner(self, ctx: HandlerContext, subscription: Subscription) -> None:
         if ctx.caller.token.num_uses:

@@ -84,7 +84,6 @@ class Recorder:
         """Queue the messages of the next writes, and return whether more are ready."""
         await self._bridge()
         await self._access_changes.check_all(self.subscriptions)
-        await self._store_deleted_owners()
         written = 0
         for apply in self._tail.list_after(self._position.index):
             if written >= _WRITES_PER_STEP:
@@ -147,19 +146,6 @@ class Recorder:
                 records.save(txn, current.storage_path, replace(current, is_paused=True, is_restored=True))
                 await self._propose(txn)
         await self._load_subscriptions()
-
-    async def _store_deleted_owners(self) -> None:
-        """Make the loss of a plugin's user final, unless the subscription has got another owner meanwhile."""
-        deleted = self._access_changes.deleted_owners
-        for known in list(deleted.values()):
-            txn = self._services.transaction()
-            with suppress(Conflict):  # the next step tries again
-                current = await records.find(txn, known.storage_path, Subscription)
-                if current is not None and current.login and (current.id, current.owner) == (known.id, known.owner):
-                    ended = replace(current, login=replace(current.login, is_deleted=True))
-                    records.save(txn, ended.storage_path, ended)
-                    await self._propose(txn)
-                del deleted[known.id]
 
     async def _bridge(self) -> None:
         """Pass the entries that the tail lacks. They are a gap, unless the log shows that they had no event."""

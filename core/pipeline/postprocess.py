@@ -5,7 +5,7 @@ response.
 """
 
 import base64
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
@@ -25,21 +25,24 @@ from holdfast.core.leases.holders import earlier, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import lifetime_s, longest_s, next_slot
 from holdfast.core.logins import single_use
+from holdfast.core.logins.accounts import with_account_id
 from holdfast.core.logins.fenced import resolve_unstored_identity
 from holdfast.core.logins.token_issue import issue, resolve_entity
 from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import NewLease
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S, OptionalSideEffect
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Response
-from holdfast.core.tokens import tokens_prefix
+from holdfast.core.tokens import tokens_prefix, users
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.validity import load_valid_token
 from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 # A lease is stored in the transaction of the request that created it, so both commit or neither does.
@@ -82,6 +85,9 @@ async def register(
         if valid_token is None:
             raise Unauthenticated("the token is no longer valid: log in again and send the new token")
         expires_at = earlier(own_end, valid_token.expires_at)
+    user = None
+    if own_mount and await txn.feature_level() >= FeatureLevel.V0_10:
+        user = await users.find_user(txn, tokens, holder)
     name = base64.urlsafe_b64encode(ctx.random_bytes(REF_BYTES)).decode()
     entry = LeaseEntry(
         id=f"{ctx.scope.path}{route.mount_path}{route.path}/{name}",
@@ -99,6 +105,7 @@ async def register(
         token=token,
         token_expires_at=own_end,
         auth_mount=own_mount,
+        user=user or msgspec.UNSET,
         entity_id=holder.entity_id,
         renewable=lease.renewable,
         private=private_bytes(lease, mount.type),
@@ -133,6 +140,7 @@ class Postprocessor:
     quotas: LeaseQuotas
     side_effects: SideEffectRunner
     on_acme_order: OnAcmeOrder
+    methods: Mapping[str, Hooks]
 
     async def finish(
         self,
@@ -227,6 +235,7 @@ class Postprocessor:
             at = LoginOrigin(route.mount, route.mount_path, target.namespace_path.path, context.scope, codes)
             if login.single_use is not None:
                 await single_use.consume(txn, login.single_use, context.now)
+        login = await with_account_id(txn, login, at, self.methods.get(at.mount.type, NO_HOOKS))
         site = await site_of(txn, at.scope, at.mount)
         login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login, site)
         address = call.request.remote_address

@@ -7,8 +7,8 @@ The envelope is encrypted under the active key term, and the token is valid whil
 rotation does not invalidate tokens, but dropping an old term after re-encryption does. Revoking a secondary or rotating
 the root key invalidates all existing batch tokens.
 
-Every use checks that the parent token, if any, is valid and that the issuing auth method is still enabled. A batch
-token has no accessor, cannot be renewed or revoked, and cannot create tokens.
+Every use checks that the parent token, if any, is valid and that the issuing auth method and its user still exist.
+A batch token has no accessor, cannot be renewed or revoked, and cannot create tokens.
 
 It also has no use limit, period or cubbyhole. Its namespace is in the envelope's associated data. `operator
 rotate-config -keep-terms` keeps old terms, and so their tokens.
@@ -72,6 +72,8 @@ class _OptionalFields(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     ceilings: tuple[Ceiling, ...] | msgspec.UnsetType = msgspec.UNSET
     login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
+    renewal_data: dict[str, str] = {}
+    """Only the ID of the token's user (`users.py`)."""
 
 
 _NO_OPTIONAL_FIELDS = _OptionalFields()

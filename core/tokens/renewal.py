@@ -17,6 +17,7 @@ from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import HandlerContext, Login
 from holdfast.core.plugin.forms import common
+from holdfast.core.plugin.internal.accounts import recorded_account_id
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import roles, store
@@ -159,6 +160,10 @@ class Renewal:
             return None
         hooks = self._methods.get(mount.type, NO_HOOKS)
         metadata = {**entry.metadata, **entry.renewal_data}
+        if hooks.account_of_login is not None:
+            account = await hooks.account_of_login(metadata, self._tree.view(mount.records(scope)))
+            if account.id not in (None, recorded_account_id(entry.renewal_data)):
+                raise FailedPrecondition(f"the user or role of this token was deleted and created again: {_LOG_IN}")
         if mount.plugin is not None:
             login = None if hooks.renew_login is None else await hooks.renew_login(ctx, entry)
         elif hooks.login_of_holder is not None:

@@ -16,8 +16,9 @@ expired/<hash>           the same for a token that expired
 All records are under `local/token/` (see `mounts/scope.py` for other namespaces), because a token belongs to one
 cluster and one namespace. An accessor identifies a token for lookup or revocation but cannot authenticate.
 
-A token is valid while it and all its ancestors exist, have not expired, and are under no revoked prefix. Revoking a
-token therefore invalidates all its descendants immediately; their records are swept later.
+A token is valid while it and all its ancestors exist, have not expired, are under no revoked prefix, and belong to no
+deleted user (`users.py`). Revoking a token therefore invalidates all its descendants immediately; their records are
+swept later.
 """
 
 import base64
@@ -37,10 +38,11 @@ from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.core.plugin.names import scan
-from holdfast.core.tokens import revoked_prefixes, vault_tokens
+from holdfast.core.tokens import revoked_prefixes, users, vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable
 from holdfast.storage.bad_records import MissingRecord, UndecodableRecord
+from holdfast.storage.view import View, transaction_of
 
 if TYPE_CHECKING:
     from holdfast.core.identity_templates import EntityPolicies
@@ -368,6 +370,8 @@ async def effective_expiration(view: StorageView, entry: TokenEntry, mounted: Co
             return LONG_AGO
         if revoked_prefixes.is_revocable(entry) and (await revoked_prefixes.load(view)).covers(entry):
             return LONG_AGO
+        if entry.mount and users.USERNAME in entry.metadata and await _is_of_deleted_user(view, entry):
+            return LONG_AGO
         expires_at = min(expires_at, entry.expires or NEVER)
         if entry.orphan:
             return expires_at
@@ -376,6 +380,13 @@ async def effective_expiration(view: StorageView, entry: TokenEntry, mounted: Co
             return LONG_AGO
         entry = decode(record)
     return LONG_AGO
+
+
+async def _is_of_deleted_user(view: StorageView, entry: TokenEntry) -> bool:
+    assert isinstance(view, View), "a token store is part of a transaction"
+    txn = transaction_of(view)
+    user = await users.find_user(txn, view.prefix, entry)
+    return user is not None and await users.is_deleted(txn, view.prefix, entry.mount, user)
 
 
 def address_allowed(entry: TokenEntry, remote_address: str) -> bool:

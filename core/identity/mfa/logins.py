@@ -129,11 +129,13 @@ async def enforce_login_mfa(
     settings = await EffectiveMfaSettings.of(txn, at.scope)
     groups = {group.id for group in (*identity.subject.groups, *identity.subject.lapsed_groups)}
     entity_ids = {entity_id}
-    if entity_id and any(item.entities for item in settings.enforcements()):
-        entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
-        entity_ids |= set() if entity is None else set(entity.merged)
     view = txn.view(identity_prefix(at.scope))
     directory = Directory(view, await site_of(txn, at.scope, at.mount))
+    if entity_id and any(item.entities or item.groups for item in settings.enforcements()):
+        entity = await directory.entity(entity_id)
+        if entity is not None:
+            entity_ids.update(entity.merged)
+            await _add_former_ids(directory, entity, entity_ids, groups)
     subjects = {entity_id: (entity_ids, groups)} | await _other_subjects(directory, login, at, entity_id)
     applicable = [
         (item, concerned)
@@ -203,7 +205,24 @@ async def _other_subjects(
 
 
 async def _matched_ids(directory: Directory, entity: Entity) -> tuple[set[str], set[str]]:
-    """Return the entity IDs and the group IDs by which an enforcement can match an entity."""
+    """Return the entity IDs and the group IDs by which an enforcement can match an entity or its former ones."""
+    entity_ids, groups = await own_ids(directory, entity.id)
+    await _add_former_ids(directory, entity, entity_ids, groups)
+    return entity_ids, groups
+
+
+async def _add_former_ids(directory: Directory, entity: Entity, entity_ids: set[str], groups: set[str]) -> None:
+    """Add the IDs of the entities that earlier users of an entity's names had, so that no new user sheds MFA."""
+    for former in entity.former_entities:
+        former_ids, former_groups = await own_ids(directory, former)
+        entity_ids |= former_ids
+        groups |= former_groups
+
+
+async def own_ids(directory: Directory, entity_id: str) -> tuple[set[str], set[str]]:
+    """Return the IDs of an entity, of those merged with it, and of its groups."""
+    if (entity := await directory.moved(entity_id)) is None:
+        return {entity_id}, set()
     direct, inherited = await groups_of(directory, (*entity.groups, *(entity.lapsed_groups or ())))
     return {entity.id, *entity.merged}, {group.id for group in (*direct, *inherited)}
 

@@ -193,15 +193,29 @@ class LoginDenied(Unauthenticated):
 class RenewsLogins(Protocol):
     """An auth method that re-checks a login when its token is renewed.
 
-    Without this hook, tokens can be renewed up to their own limits, and a notification subscription ends with its
-    owner's token. Notifications reuse its result until a record that it read changes, so it should only read the view.
-    If it returns None after reading a record that does not exist, the user counts as deleted, and the end is final.
+    Without this hook, tokens can be renewed up to their own limits. Notifications reuse its result until a record that
+    it read changes, so it should only read the view.
     """
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Return the login that the token's holder would get now, or None if it would be rejected.
 
         metadata: the token's metadata, merged with the `known` data of its login.
+        """
+        ...
+
+
+class IdentifiesUsers(Protocol):
+    """An auth method that can tell a user from a later one with the same name.
+
+    A token is renewed only while its user has the ID of the login. With this hook and `RenewsLogins.login_now`, a
+    notification subscription outlives its owner's token.
+    """
+
+    async def login_user_id(self, metadata: Mapping[str, str], view: StorageView) -> str | None:
+        """Return an ID that no other user has had or will have, or None if the user does not exist.
+
+        It is called at each login and renewal, and should only read the view. metadata: as for `login_now`.
         """
         ...
 

@@ -6,6 +6,7 @@ node starts. The rest of the core uses the record, so mypy checks each name and 
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, fields
+from functools import partial
 from typing import Any, cast
 
 from holdfast.core.plugin.attention import RecordCheck
@@ -32,6 +33,7 @@ PeriodicStep = Callable[[PeriodicContext, StorageView], _Async[bool]]
 type _RevokeMany = Callable[[Sequence[LeaseContext], StorageView], _Async[Mapping[str, HoldfastError | None]]]
 _Options = Mapping[str, str]
 _Metadata = Mapping[str, str]
+type _UserId = Callable[[_Metadata, StorageView], _Async[str | None]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,7 +58,8 @@ class Hooks:
     login_now: Callable[[_Metadata, StorageView], _Async[Login | None]] | None = None
     login_of_holder: Callable[[HandlerContext, _Metadata, StorageView], _Async[Login | None]] | None = None
     account_of_login: Callable[[_Metadata, StorageView], _Async[Account]] | None = None
-    """See `accounts.py`."""
+    """See `accounts.py`. For a plugin with `login_user_id`, it is derived from that."""
+    login_user_id: _UserId | None = None
     login_role: Callable[[HandlerContext, StorageView], _Async[str]] | None = None
     authorities: Callable[[StorageView], _Async[Sequence[str]]] | None = None
 
@@ -121,6 +124,8 @@ def resolve_hooks(engine: Engine) -> Hooks:
         declared.pop("removals", None)
     else:
         declared["merge_rules"] = (*declared.get("merge_rules", ()), UNSENT_OBLIGATIONS)
+    if "login_user_id" in declared:
+        declared["account_of_login"] = partial(_account_of_user, declared["login_user_id"])
     declared["revokes_in_view"] = declared.get("revokes_in_view") is True
     declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
     return Hooks(**declared)
@@ -129,6 +134,10 @@ def resolve_hooks(engine: Engine) -> Hooks:
 def hooks_by_type(engines: Mapping[str, Engine]) -> Mapping[str, Hooks]:
     """Resolve the hooks of several plugins."""
     return {name: resolve_hooks(engine) for name, engine in engines.items()}
+
+
+async def _account_of_user(login_user_id: _UserId, metadata: _Metadata, view: StorageView) -> Account:
+    return Account(id=await login_user_id(metadata, view))
 
 
 def _are_all(value: object, kind: type) -> bool:

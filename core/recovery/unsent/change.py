@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from holdfast.core.plugin.internal.accounts import find_deletion_time, keep_creation_time
+from holdfast.core.plugin.internal.accounts import keep_identity
 from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.recovery.markers import Marker
 from holdfast.core.recovery.merge.planning import Page
@@ -114,24 +114,20 @@ async def plan_records(
 
     Replacing any record is a possible conflict. Revisions prove nothing: a promotion re-encrypts every record, and a
     rebuilt or unrelated primary counts them again. A user or role that the primary has created since the promotion
-    keeps its creation time, which is no difference, and by which subscriptions know their owners. Nor is the time of
-    a mapping's deletion that the primary has repeated, if nothing else differs.
+    keeps its ID and its creation time, which are no difference, and by which its tokens and subscriptions know it.
     prefix: omitted from the records' displayed names.
     is_new: returns whether the primary never received the record at a storage path. Adding any other is a conflict.
     """
     plan = Plan("write")
     records: dict[str, Action] = {}
-    has_difference = False
     for path in sorted(paths, key=retained.position_of):
         value, present = retained.value(path), await txn.get(path)
         if value is not None and present is not None:
-            value = keep_creation_time(value, present, retained.since_promotion)
+            value = keep_identity(value, present, retained.since_promotion)
         if value != present:
             plan.writes[path] = value
             records[path.removeprefix(prefix)] = "delete" if value is None else "write"
-            deleted = find_deletion_time(present)
-            has_difference |= deleted is None or not retained.since_promotion(deleted)
-    if not has_difference:
+    if not plan.writes:
         return None
     revisions = txn.revisions
     if any(revisions.get(txn.physical(path), 0) for path in plan.writes):

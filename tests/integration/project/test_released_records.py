@@ -20,6 +20,11 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "core.identity.records:Alias.account_id": "only an account from level 9 has an ID",
+    "core.identity.records:Alias.former_entities": "only an account from level 9 takes over an alias",
+    "core.identity.records:Alias.is_linked": "aliases._write compares the level, and a login needs an account ID",
+    "core.leases.entries:LeaseEntry.user": "postprocess.register compares the level",
+    "core.tokens.users:User": "only in LeaseEntry.user",
     "core.plugin.requester:Requester.ceilings": "copied from a token",
     "core.plugin.requester:Requester.login_alias": "copied from a token",
     "core.tokens.batch:_FullPayload": "encoded only for a token with one of the optional fields",

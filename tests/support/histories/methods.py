@@ -1,12 +1,13 @@
 """What an auth method contributes to a history, and the simplest one."""
 
 import abc
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from support.histories.dice import Dice
-from support.histories.judge import Situations
+from support.histories.judge import Situations, situations
 from support.histories.products import Pair, Products
 
 ROLES = ("one", "two")
@@ -34,6 +35,8 @@ class Method(abc.ABC):
         self.type = type_
         self.has_service_limits = False
         """Whether a period or a use limit was ever configured."""
+        self._deletions = Counter[str]()
+        """How often each role was deleted."""
         self.path = f"auth/{type_}"
         products.write(f"sys/{self.path}", type=type_)
         if type_ in ("approle", "ldap"):  # a lockout depends on the time
@@ -54,6 +57,10 @@ class Method(abc.ABC):
     def spell_alias(self, group: str) -> str:
         """Return the name for a group's alias."""
         return group
+
+    def _delete_role(self, role: str) -> None:
+        self._products.delete(f"{self.path}/role/{role}")
+        self._deletions[role] += 1
 
     def _configure(self, path: str, settings: dict[str, Any]) -> None:
         """Write settings, with random token parameters if Vault accepts them."""
@@ -80,12 +87,17 @@ class AppRoleMethod(Method):
     def log_in(self) -> Attempt:
         role = self._dice.choice(ROLES)
         path = f"{self.path}/login"
-        return Attempt(f"POST {path}", self._post_login(path, role_id=role, secret_id=self._secret_ids[role]))
+        deletions = self._deletions[role]
+        return Attempt(
+            f"POST {path}",
+            self._post_login(path, role_id=role, secret_id=self._secret_ids[role]),
+            renewal_situations=lambda: situations({"new role": self._deletions[role] != deletions}),
+        )
 
     def change_settings(self) -> None:
         role = self._dice.choice(ROLES)
         if self._dice.chance(0.15):
-            self._products.delete(f"{self.path}/role/{role}")
+            self._delete_role(role)
         self._configure(f"role/{role}", {"role_id": role})
 
     def change_user(self) -> None:

@@ -43,17 +43,18 @@ class _ProviderMethod(Method):
             "number or boolean": used_claims & {"level", "verified"},
             "names in another case": account in self._recased,
         }
-        bounds = self._bounds(role)
+        bounds, deletions = self._bounds(role), self._deletions[role]
 
         def renewal() -> Situations:
-            return situations({"JWT or OIDC": True, "new bound claims": self._bounds(role) != bounds})
+            changes = {"new bound claims": self._bounds(role) != bounds, "new role": self._deletions[role] != deletions}
+            return situations({"JWT or OIDC": True, **changes})
 
         return Attempt(request, responses, situations(login), renewal)
 
     def change_settings(self) -> None:
         role = self._dice.choice(ROLES)
         if self._dice.chance(0.15):
-            self._products.delete(f"{self.path}/role/{role}")
+            self._delete_role(role)
             self._roles.pop(role, None)
         else:
             self._write_role(role)

@@ -175,8 +175,8 @@ def replace_providers() -> Iterator[Callable[[], int]]:
 
 
 def below_level_8() -> AbstractContextManager[object]:
-    """Store accounts, aliases and subscriptions as 0.8.0 did, without the times that tell two of one name apart."""
-    return storing_without("account_created", "assigned", "alias_assigned")
+    """Store accounts, aliases and subscriptions as 0.8.0 did, without what tells two of one name apart."""
+    return storing_without("account_id", "account_created", "assigned", "alias_assigned")
 
 
 class Holder:

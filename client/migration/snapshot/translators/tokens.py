@@ -175,13 +175,17 @@ class _Tokens:
             item["explicit_max_ttl"] = _tightest(item["explicit_max_ttl"], deadline - item["creation_time"])
 
     def _convert(self, record: str, stored: Mapping[str, Any]) -> dict[str, Any] | None:
-        """Return a token's parameters, or None if Vault would reject the token. Raises Unsupported."""
+        """Return a token's parameters, or None if it has ended. Raises Unsupported."""
         fields = Fields(stored).copy("id", "accessor", "policies", "path", "meta", "role", "entity_id", "bound_cidrs")
         lease = self._scope.records.json(_LEASES + self._leases[record]) if record in self._leases else {}
         auth, expires = lease.get("auth") or {}, unix_time(lease.get("expire_time"))
         uses = _tightest(fields.take("num_uses"), fields.take("NumUses"))  # negative during a revocation
         never_expires = stored["policies"] == ["root"] and not stored.get("ttl")
         if uses < 0 or (not never_expires if expires is None else expires <= self._scope.now.timestamp()):
+            return None
+        if any(logins.is_of_deleted_user(stored) for logins in self._logins):
+            name = f"{stored['path']} (accessor {stored.get('accessor')})"
+            self._scope.note(_TOKEN, name, "its user was deleted, so it ends with its child tokens and leases")
             return None
         names = fields.take("display_name"), fields.take("DisplayName")
         times = fields.take("creation_time"), fields.take("CreationTime"), unix_time(lease.get("issue_time"))

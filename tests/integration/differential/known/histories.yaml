@@ -56,6 +56,12 @@
     of the token's own login.
   reason: "Security: a former member could rejoin a group by renewing an old token."
 - requests: [POST auth/token/renew*]
+  fields: [rejected (new role)]
+  difference: >
+    A token is not renewed by a later role with the name of its deleted one. Deleting a `userpass` user ends their tokens
+    at once, and a later user of that name gets a new entity, unless an operator wrote the alias.
+  reason: "Security: a name that is used again must not inherit the access of its former owner."
+- requests: [POST auth/token/renew*]
   fields: [rejected (new bound claims)]
   difference: A JWT or OIDC token is renewed only if its login met the role's current bound claims and subject.
   reason: "Security: narrowing a role must end the access of those whom it no longer admits."

@@ -455,7 +455,6 @@ async def test_pending_login_is_rejected_once_no_enforcement_applies(removed: st
     }
     await node.ask("update", paths["enforcement"], {"mfa_method_ids": [person.method], "identity_group_ids": [group]})
     waiting = await person.login()
-    await node.ask("delete", "auth/userpass/users/alice")
     await node.ask("delete", paths[removed])
     with pytest.raises(PermissionDenied, match="log in again"):
         await person.validate(waiting, person.wrong())

@@ -124,9 +124,8 @@ async def test_renewal_is_checked_by_auth_method() -> None:
     accessor = (await node.ask("read", "auth/token/lookup-self", token=token))["accessor"]
     await node.ask("delete", "auth/userpass/users/alice")
     for path, data in (("renew", {"token": token}), ("renew-accessor", {"accessor": accessor})):
-        with pytest.raises(FailedPrecondition, match="no longer accepts"):
+        with pytest.raises(NotFound):
             await node.ask("update", f"auth/token/{path}", data)
-    assert (await node.ask("read", "auth/token/lookup-self", token=token))["ttl"] > 0
 
 
 async def test_login_gets_entity_policies_and_disabled_entity_is_denied() -> None:

@@ -1,23 +1,22 @@
-"""Deleting a provider's user mapping, or a Python plugin's user, ends subscriptions whenever they were created."""
+"""The subscriptions of users that Holdfast does not store: those of a provider, and those of a Python plugin."""
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from dataclasses import replace
 from unittest import mock
 
 import pytest
 from support.node.subscriptions import SUBSCRIBE, grant
-from support.virtual.notified_sites import MANAGE, SUBSCRIPTIONS, URL, Inbox, allow, ask, put, run_notified, subscribe
+from support.virtual.notified_sites import MANAGE, SUBSCRIPTIONS, URL, Inbox, ask, put, run_notified, subscribe
 from support.virtual.owner_logins import METHODS, Holder, Method, below_level_8, replace_providers
-from support.virtual.simulated_sites import PERFORMANCE, Site
+from support.virtual.simulated_sites import Site
 
-from holdfast.auth import ldap
-from holdfast.auth.common.ldap_search import Person
+from holdfast.auth.common.policy_mappings import Deletion, Entries
 from holdfast.auth.userpass import UserpassMethod
-from holdfast.core.notifications.logins import UNDISTINGUISHED_USER, Loss
-from holdfast.core.plugin import Login, LoginDenied, StorageView
-from holdfast.proto.errors import PermissionDenied
+from holdfast.core.notifications.logins import Loss, OwnerLogins
+from holdfast.core.notifications.ownership import ENDS_WITH_TOKEN
+from holdfast.core.plugin import HandlerContext, Login, LoginDenied, StorageView, records
+from holdfast.proto.errors import FailedPrecondition
 
 APP = f"{SUBSCRIPTIONS}/app"
 POLICY = (
@@ -29,9 +28,9 @@ MAPPED = [one for one in METHODS if one.is_mapping and "users/" in one.account]
 (LDAP,) = (one for one in MAPPED if one.name == "ldap")
 
 
-def run(test: Callable[..., Awaitable[None]], method: Method = LDAP, count: int = 1, **options: bool) -> None:
+def run(test: Callable[..., Awaitable[None]], method: Method = LDAP) -> None:
     with replace_providers():
-        run_notified(test, count, method=method.engine, **options)
+        run_notified(test, method=method.engine)
 
 
 async def enable(site: Site, method: Method = LDAP) -> Holder:
@@ -52,124 +51,41 @@ async def recreate(site: Site, path: str) -> None:
     await site.write(path, policies="extra")
 
 
-async def is_sent(inbox: Inbox, site: Site, after_s: float = 1) -> bool:
+async def is_sent(inbox: Inbox, site: Site) -> bool:
     await put(site, "db")
-    return "app kv-v2/data-write secret/data/db" in await inbox.take(after_s)
+    return "app kv-v2/data-write secret/data/db" in await inbox.take(1)
 
 
 @pytest.mark.parametrize("level", [below_level_8, nullcontext])
 @pytest.mark.parametrize("method", MAPPED, ids=lambda method: method.name)
-def test_user_without_a_mapping_gets_messages_until_a_later_one_is_deleted(method: Method, level) -> None:
+def test_deleting_a_mapping_ends_nothing(method: Method, level) -> None:
     async def test(inbox: Inbox, site: Site) -> None:
         with level():
             holder = await enable(site, method)
+            await holder.write_account("owner")
             owner = await log_in(site, holder)
             await subscribe(owner)
-        await ask(site, "delete", holder.account)  # there is none
-        await site.write(f"{holder.account}m", **{method.policies_field: "extra"})
-        await ask(site, "delete", f"{holder.account}m")
-        assert await is_sent(inbox, site)
-        await holder.write_account("extra")
-        assert await is_sent(inbox, site)
         await ask(site, "delete", holder.account)
-        assert not await is_sent(inbox, site)
-        with pytest.raises(PermissionDenied, match="log in again"):
-            await owner.write(APP, url=URL)
-        await (await log_in(site, holder)).write(APP, url=URL)
-        await holder.write_account("extra")
         assert await is_sent(inbox, site)
+        await owner.write(APP, url=URL)
 
     run(test, method)
 
 
-@pytest.mark.parametrize("name", ["ada", "lovelace"])
-def test_mapping_of_either_ldap_name_counts(name: str) -> None:
+def test_subscription_that_a_recorded_deletion_ended_stays_ended() -> None:
+    async def record_deletion(_self: Entries, ctx: HandlerContext, view: StorageView, _record: object) -> None:
+        records.save(view, "deleted-users/ada", Deletion(mapping_deleted=ctx.now))
+
     async def test(inbox: Inbox, site: Site) -> None:
-        holder = await enable(site)
-        for one in ("ada", "lovelace"):
-            await site.write(f"auth/ldap/users/{one}", policies="extra")
-            await recreate(site, f"auth/ldap/users/{one}")
-        person = Person("cn=ada", (), alias="lovelace", names=("ada", "lovelace"))
-        with mock.patch.object(ldap, "authenticate_user", return_value=person):
-            await subscribe(await log_in(site, holder))
-        assert await is_sent(inbox, site)
-        await recreate(site, f"auth/ldap/users/{name.upper()}")
-        assert not await is_sent(inbox, site)
-
-    run(test)
-
-
-def test_write_of_the_url_that_races_the_deletion_revives_nothing() -> None:
-    async def test(inbox: Inbox, site: Site) -> None:
-        async def set_url(owner: Site, turns: int) -> None:
-            for _ in range(turns):
-                await asyncio.sleep(0)
-            with suppress(PermissionDenied):
-                await owner.write(APP, url=URL)
-
         holder = await enable(site)
         await holder.write_account("extra")
-        for turns in range(0, 40, 4):
-            owner = await log_in(site, holder)
-            await owner.write(APP, url=URL)
-            assert await is_sent(inbox, site)
-            await asyncio.gather(set_url(owner, turns), recreate(site, holder.account))
-            assert not await is_sent(inbox, site)
-
-    run(test)
-
-
-def test_next_leader_knows_of_a_deletion_at_a_follower() -> None:
-    async def test(inbox: Inbox, leader: Site, follower: Site, _other: Site) -> None:
-        with below_level_8():
-            holder = await enable(leader)
-            await holder.write_account("extra")
-            await subscribe(await log_in(leader, holder))
-        assert await is_sent(inbox, leader)
-        await recreate(follower, holder.account)
-        leader.cluster.crash()
-        await asyncio.sleep(10)
-        assert not await is_sent(inbox, follower)
-        assert (await ask(follower, "read", APP))["warnings"] == ENDED
-
-    run(test, count=3, as_members=True)
-
-
-def test_secondary_that_was_cut_off_learns_of_the_deletion() -> None:
-    async def test(inbox: Inbox, primary: Site, secondary: Site) -> None:
-        with below_level_8():
-            holder = await enable(primary)
-            await holder.write_account("extra")
-        await secondary.follow(primary, PERFORMANCE)
-        with below_level_8():
-            owner = await log_in(secondary, Holder(secondary, LDAP))
-            await allow(owner)
-            await subscribe(owner)
-        assert await is_sent(inbox, primary)
-        primary.disconnect(secondary)
-        await recreate(primary, holder.account)
-        await put(primary, "db")
-        primary.cluster.network.cut.clear()
-        assert await inbox.take(60) == []
-        assert (await ask(owner, "read", APP))["warnings"] == ENDED
-
-    run(test, count=2)
-
-
-def test_deletion_counts_only_in_its_namespace() -> None:
-    async def test(_inbox: Inbox, site: Site) -> None:
-        with below_level_8():
-            for name in ("shop", "bank"):
-                await site.write(f"sys/namespaces/{name}")
-                await site.write(f"{name}/sys/policies/acl/extra", policy=POLICY)
-                await site.write(f"{name}/sys/auth/ldap", type="ldap")
-                await site.write(f"{name}/auth/ldap/config", **LDAP.configs["config"])
-                await site.write(f"{name}/auth/ldap/users/ada", policies="extra")
-                login = await site.cluster.request("update", f"{name}/auth/ldap/login/ada", dict(LDAP.credentials))
-                await subscribe(Site(site.cluster, login.auth["client_token"], {}), namespace=f"{name}/")
-        await recreate(site, "shop/auth/ldap/users/ada")
-        assert (await ask(site, "read", f"shop/{APP}"))["warnings"] == ENDED
-        assert (await ask(site, "read", f"bank/{APP}"))["warnings"] == []
+        await subscribe(await log_in(site, holder))
+        with mock.patch.object(Entries, "delete_dependents", record_deletion):  # as below feature level 9
+            await recreate(site, holder.account)
+        assert not await is_sent(inbox, site)
+        assert (await ask(site, "read", APP))["warnings"] == ENDED
+        await (await log_in(site, holder)).write(APP, url=URL)
+        assert await is_sent(inbox, site)
 
     run(test)
 
@@ -177,7 +93,7 @@ def test_deletion_counts_only_in_its_namespace() -> None:
 class PluginMethod:
     """Has `login_now` as its only hook, and rejects the users that have the policy `locked`."""
 
-    kind, type, help = "auth", "userpass", "A Python plugin."
+    kind, type, help = "auth", "staff", "A Python plugin."
 
     def __init__(self) -> None:
         self._users = UserpassMethod()
@@ -188,77 +104,95 @@ class PluginMethod:
         return None if login is None or "locked" in login.policies else login
 
 
+class IdentifyingMethod(PluginMethod):
+    """Also reports a unique ID of each user."""
+
+    async def login_user_id(self, metadata: Mapping[str, str], view: StorageView) -> str | None:
+        return (await self._users.account_of_login(metadata, view)).id
+
+
 (USERPASS,) = (one for one in METHODS if one.name == "userpass")
-PLUGIN = replace(USERPASS, engine=PluginMethod)
 
 
-async def enable_plugin(site: Site) -> Holder:
-    holder = Holder(site, PLUGIN)
-    await holder.enable()
-    await site.write("sys/policies/acl/owner", policy=POLICY)
-    await holder.write_account("owner")
-    return holder
-
-
-def test_plugins_login_outlives_its_token_with_a_warning() -> None:
-    async def test(inbox: Inbox, site: Site) -> None:
-        owner = await log_in(site, await enable_plugin(site))
-        written = await owner.cluster.request("update", APP, {"url": URL}, token=owner.token)
-        assert list(written.warnings) == (await ask(owner, "read", APP))["warnings"] == [UNDISTINGUISHED_USER]
-        await owner.write("auth/token/revoke-self")
-        assert await is_sent(inbox, site, after_s=70)
-        (item,) = (await ask(site, "read", "sys/attention"))["items"]
-        assert (item["path"], item["detail"]) == (APP, UNDISTINGUISHED_USER)
-
-    run(test, PLUGIN)
-
-
-@pytest.mark.parametrize("level", [below_level_8, nullcontext])
-def test_next_leader_knows_that_a_plugins_user_was_deleted(level) -> None:
-    async def test(inbox: Inbox, leader: Site, follower: Site, _other: Site) -> None:
-        with level():
-            holder = await enable_plugin(leader)
-            await subscribe(await log_in(leader, holder))
-        assert await is_sent(inbox, leader)
-        await ask(follower, "delete", holder.account)
-        await asyncio.sleep(1)
+def run_plugin(test: Callable[[Inbox, Site, Holder], Awaitable[None]], engine: type) -> None:
+    async def start(inbox: Inbox, site: Site) -> None:
+        holder = Holder(site, replace(USERPASS, engine=engine))
+        await holder.enable()
+        await site.write("sys/policies/acl/owner", policy=POLICY)
         await holder.write_account("owner")
-        leader.cluster.crash()
-        await asyncio.sleep(10)
-        assert not await is_sent(inbox, follower)
-        assert (await ask(follower, "read", APP))["warnings"] == [Loss.PLUGIN_USER.text]
-        await (await log_in(follower, Holder(follower, PLUGIN))).write(APP, url=URL)
-        assert await is_sent(inbox, follower)
+        await test(inbox, site, holder)
 
-    run(test, PLUGIN, count=3, as_members=True)
+    run_notified(start, method=engine)
+
+
+async def list_warnings(owner: Site) -> list[str]:
+    return list((await owner.cluster.request("update", APP, {"url": URL}, token=owner.token)).warnings)
+
+
+def test_subscription_of_a_plugin_without_user_ids_ends_with_its_token() -> None:
+    async def test(inbox: Inbox, site: Site, holder: Holder) -> None:
+        owner = await log_in(site, holder)
+        assert await list_warnings(owner) == [ENDS_WITH_TOKEN]
+        assert await is_sent(inbox, site)
+        await owner.write("auth/token/revoke-self")
+        assert not await is_sent(inbox, site)
+
+    run_plugin(test, PluginMethod)
+
+
+def test_stored_subscription_of_such_a_plugin_ends_with_its_token_too() -> None:
+    async def test(inbox: Inbox, site: Site, holder: Holder) -> None:
+        owner = await log_in(site, holder)
+        with mock.patch.object(OwnerLogins, "_identifies_accounts", return_value=True):  # as below feature level 9
+            assert await list_warnings(owner) == []
+        await owner.write("auth/token/revoke-self")
+        await site.write(holder.account, token_ttl=600)
+        assert not await is_sent(inbox, site)
+        assert (await ask(site, "read", APP))["warnings"] == [Loss.TOKEN.text]
+
+    run_plugin(test, PluginMethod)
+
+
+def test_plugins_user_id_keeps_a_subscription_and_a_token_from_a_later_user() -> None:
+    async def test(inbox: Inbox, site: Site, holder: Holder) -> None:
+        owner, other = await log_in(site, holder), await log_in(site, holder)
+        assert await list_warnings(owner) == []
+        await owner.write("auth/token/revoke-self")
+        await other.write("auth/token/renew-self")
+        assert await is_sent(inbox, site)
+        await ask(site, "delete", holder.account)
+        await holder.write_account("owner")
+        assert not await is_sent(inbox, site)
+        assert (await ask(site, "read", APP))["warnings"] == ENDED
+        with pytest.raises(FailedPrecondition, match="created again"):
+            await other.write("auth/token/renew-self")
+
+    run_plugin(test, IdentifyingMethod)
 
 
 def test_plugins_user_that_is_locked_is_only_suspended() -> None:
-    async def test(inbox: Inbox, site: Site) -> None:
-        holder = await enable_plugin(site)
+    async def test(inbox: Inbox, site: Site, holder: Holder) -> None:
         await subscribe(await log_in(site, holder))
         await site.write(holder.account, token_policies=["owner", "locked"])
         assert not await is_sent(inbox, site)
         await site.write(holder.account, token_policies=["owner"], password="another password")
         assert await is_sent(inbox, site)
 
-    run(test, PLUGIN)
+    run_plugin(test, IdentifyingMethod)
 
 
 def test_plugin_that_raises_its_rejection_delays_no_other_subscription() -> None:
-    class RaisingMethod(PluginMethod):
+    class RaisingMethod(IdentifyingMethod):
         async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
             if (login := await super().login_now(metadata, view)) is None:
-                raise LoginDenied("invalid credentials", why="no such user")
+                raise LoginDenied("invalid credentials", why="the user is locked")
             return login
 
-    async def test(inbox: Inbox, site: Site) -> None:
-        holder = await enable_plugin(site)
+    async def test(inbox: Inbox, site: Site, holder: Holder) -> None:
         await subscribe(await log_in(site, holder), "plugin")
         await subscribe(site)
-        await ask(site, "delete", holder.account)
+        await site.write(holder.account, token_policies=["owner", "locked"])
         assert await is_sent(inbox, site)
-        await holder.write_account("owner")
-        assert (await ask(site, "read", f"{SUBSCRIPTIONS}/plugin"))["warnings"] == [Loss.PLUGIN_USER.text]
+        assert (await ask(site, "read", f"{SUBSCRIPTIONS}/plugin"))["warnings"] == [Loss.LOGIN.text]
 
-    run(test, replace(PLUGIN, engine=RaisingMethod))
+    run_plugin(test, RaisingMethod)

@@ -8,6 +8,7 @@ import pytest
 from support.inputs.client_certificates import Authority
 from support.manual.logins import ADMINISTRATOR, TEAM
 from support.manual.pages import find_permissions
+from support.node.old_records import storing_without
 from support.node.subscriptions import SUBSCRIBE, grant
 from support.virtual.notified_sites import (
     ATTENTION,
@@ -196,14 +197,23 @@ async def test_imported_login_ends_with_its_token(inbox: Inbox, site: Site) -> N
     assert not await is_sent(inbox, site)
 
 
-@notified()
-async def test_messages_stop_when_the_role_excludes_the_owners_address(inbox: Inbox, site: Site) -> None:
-    owner = await log_in_approle(site)
-    await site.cluster.request("update", APP, {"url": URL}, token=owner.token, remote_address="192.0.2.1:1")
-    await site.write("auth/approle/role/ada", token_bound_cidrs="192.0.2.0/24")
-    assert await is_sent(inbox, site)
-    await site.write("auth/approle/role/ada", token_bound_cidrs="203.0.113.0/24")
-    assert not await is_sent(inbox, site)
+@pytest.mark.parametrize("networks", ["token_bound_cidrs", "secret_id_bound_cidrs"])
+def test_messages_stop_while_the_role_excludes_the_owners_address(networks: str) -> None:
+    async def test(inbox: Inbox, site: Site) -> None:
+        async def set_url() -> None:
+            await site.cluster.request("update", APP, {"url": URL}, token=owner.token, remote_address="192.0.2.1:1")
+
+        owner = await log_in_approle(site)
+        await set_url()
+        await site.write("auth/approle/role/ada", **{networks: "203.0.113.0/24"})
+        assert not await is_sent(inbox, site)
+        assert (await ask(site, "read", APP))["warnings"] == [Loss.ADDRESS.text]
+        with pytest.raises(PermissionDenied, match="from an address that it admits"):
+            await set_url()
+        await site.write("auth/approle/role/ada", **{networks: "192.0.2.0/24"})
+        assert await is_sent(inbox, site)
+
+    run_notified(test)
 
 
 @notified()
@@ -300,10 +310,11 @@ async def test_role_that_was_recreated_while_a_secondary_was_cut_off_revives_not
 @notified()
 async def test_imported_login_may_be_older_than_its_imported_role(inbox: Inbox, site: Site) -> None:
     """An import writes most roles as a client does, and keeps the tokens' times."""
-    with mock.patch.object(TokenParams, "login", partialmethod(TokenParams.login, renewal_data={IMPORTED: "true"})):
+    imported = partialmethod(TokenParams.login, renewal_data={IMPORTED: "true"})
+    with mock.patch.object(TokenParams, "login", imported), storing_without("account_id"):
         owner = await log_in_approle(site)
-    await ask(site, "delete", "auth/approle/role/ada")
-    await site.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"])
+        await ask(site, "delete", "auth/approle/role/ada")
+        await site.write("auth/approle/role/ada", role_id="ada", token_policies=["owner"])
     assert await list_warnings(owner) == [ENDS_WITH_TOKEN]
     assert await is_sent(inbox, site)
     await ask(site, "delete", "auth/approle/role/ada")

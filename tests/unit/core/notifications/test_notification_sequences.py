@@ -109,7 +109,7 @@ class Owner:
 
     async def delete_account(self) -> None:
         await ask(self._site, "delete", self._holder.account)
-        self._has_ended |= self._method.account != "groups/ops"
+        self._has_ended |= not self._method.is_mapping
 
     async def recreate_account(self) -> None:
         await self.delete_account()

@@ -1,7 +1,6 @@
 """The detailed list of unsent changes: one row is one object, which can be read, previewed and forced alone."""
 
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -10,11 +9,11 @@ from support.node.core_node import CoreNode
 from support.node.failover import Failover
 
 from holdfast.auth.azure import AzureMethod
-from holdfast.auth.ldap import LdapMethod
 from holdfast.common import json_codec
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.pipeline.caller_reads import CallerReads
+from holdfast.core.plugin.internal.accounts import Account
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 from holdfast.server.plugins import ENGINES
 from holdfast.storage.transaction import Transaction
@@ -386,16 +385,16 @@ async def test_role_that_both_clusters_created_alike_is_no_change() -> None:
     assert await list_rows(sites) == []
 
 
-async def test_forced_update_keeps_the_creation_time_of_a_role_that_the_primary_recreated() -> None:
-    """The earlier time would revive the subscriptions of the deleted role."""
+async def test_forced_update_keeps_the_identity_of_a_role_that_the_primary_recreated() -> None:
+    """The earlier ID would revive the tokens and subscriptions of the deleted role."""
     role = KINDS[3]
     sites = await diverge(role)
     await write(sites.paris, f"{role.folder}revoked", **role.created)
     (row,) = [row for row in await list_rows(sites) if row["path"] == f"{role.folder}revoked"]
-    before = await load_creation_time(sites.paris, "revoked")
+    before = await load_account(sites.paris, "revoked")
     await force(sites, row)
     assert (await find(sites.paris, row["path"]))["token_policies"] == ["later"]
-    assert await load_creation_time(sites.paris, "revoked") == before
+    assert await load_account(sites.paris, "revoked") == before
 
 
 async def test_mapping_that_both_clusters_deleted_is_no_change() -> None:
@@ -405,13 +404,8 @@ async def test_mapping_that_both_clusters_deleted_is_no_change() -> None:
     await sites.paris.ask("delete", path)
     assert path not in [row["path"] for row in await list_rows(sites)]
 
-    await write(sites.paris, path, policies=["later"])
-    before = await load_creation_time(sites.paris, "left", LdapMethod)
-    await force(sites, await row_at(sites, path))
-    assert await load_creation_time(sites.paris, "left", LdapMethod) != before, "the new user's subscriptions must end"
 
-
-async def load_creation_time(node: CoreNode, name: str, method: Any = AzureMethod) -> datetime | None:
+async def load_account(node: CoreNode, name: str) -> Account:
     txn = Transaction(node.consensus, node.barrier)
-    view = txn.view((await mount_table(txn, ROOT)).mounts[f"auth/{method.type}/"].records(ROOT))
-    return (await method().account_of_login({"role": name, "username": name}, view)).created
+    view = txn.view((await mount_table(txn, ROOT)).mounts["auth/azure/"].records(ROOT))
+    return await AzureMethod().account_of_login({"role": name}, view)

@@ -32,6 +32,13 @@ class Logins:
         self._scope = scope
         self.mount = scope.mount
 
+    def is_of_deleted_user(self, token: Mapping[str, Any]) -> bool:
+        """Return whether a stored token is from a login to this method, by a user who has been deleted."""
+        if self.mount.type != "userpass" or not token["path"].startswith(self.mount.api_path):
+            return False
+        name = (token.get("meta") or {}).get("username")
+        return isinstance(name, str) and f"user/{name.lower()}" not in self._scope.records
+
     def renewal_facts(self, lease_auth: Mapping[str, Any], policies: Collection[str]) -> dict[str, str]:
         """Return what the cluster needs to renew a token. Raises Unsupported if the token must be withheld.
 
