@@ -219,15 +219,21 @@ class Logical:
         return self._run(logical.list_(path, data, stale=stale))
 
     def write(
-        self, path: str, data: Mapping[str, Any] | None = None, *, ignore_unknown: bool = False
+        self,
+        path: str,
+        data: Mapping[str, Any] | None = None,
+        *,
+        ignore_unknown: bool = False,
+        keep_restrictions: bool = False,
     ) -> LogicalResponse:
         """Create or update the data at a path. Retries are idempotent.
 
-        ignore_unknown: warn about an unknown parameter instead of failing, as Vault does.
+        ignore_unknown: warn about an unknown parameter instead of failing, as Vault does. A misspelled one still fails.
+        keep_restrictions: raise FailedPrecondition instead of resetting a stored restriction that `data` omits.
 
         client.logical.write("secret/data/myapp/db", {"data": {"username": "admin"}})
         """
-        return self._run(logical.write(path, data, ignore_unknown=ignore_unknown))
+        return self._run(logical.write(path, data, ignore_unknown=ignore_unknown, keep_restrictions=keep_restrictions))
 
     def patch(
         self, path: str, data: Mapping[str, Any] | None = None, *, ignore_unknown: bool = False

@@ -119,6 +119,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     forwarded_by: str = ""
     plugin_headers: tuple[tuple[str, str], ...] = ()
     """The HTTP headers that some mount passes through to its binary plugin, with lower-case names."""
+    keeps_restrictions: bool = False
+    """Reject the write if it would reset a stored restriction that it omits (`pipeline/restriction_guard.py`)."""
     has_final_slash: bool = False
     """The client wrote the path of this write with a final slash (`pipeline/final_slash.py`)."""
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common.durations import parse_seconds
-from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
+from holdfast.common.empty_settings import EMPTY_SETTING, RESTRICTING_SETTINGS, describe_misspelling, is_empty_setting
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 
 _PRIVATE_FILE = "write the token to a file that only its consumer can read"
@@ -192,12 +192,13 @@ class Block:
             except InvalidValue as wrong:
                 self._blocks.reject((file, item.at), f"{self._named(item.key)} must be {wrong}")
             else:
-                self._warn_if_empty(file, item)
+                self._check_empty(file, item)
         return result
 
-    def _warn_if_empty(self, file: str, item: Item) -> None:
+    def _check_empty(self, file: str, item: Item) -> None:
         if is_empty_setting(_plain(item.value)):
-            self._blocks.warn((file, item.at), f"{self._named(item.key)} {EMPTY_SETTING}")
+            report = self._blocks.reject if item.key in RESTRICTING_SETTINGS else self._blocks.warn
+            report((file, item.at), f"{self._named(item.key)} {EMPTY_SETTING}")
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
         """Yield the nested blocks with this name.
@@ -243,7 +244,9 @@ class Block:
         """Return the raw settings of the nested `config` block."""
         items = self.inner("config")._items  # noqa: SLF001
         for file, item in items:
-            self._warn_if_empty(file, item)
+            self._check_empty(file, item)
+            if misspelling := describe_misspelling(item.key):
+                self._blocks.reject((file, item.at), f"{self._named(item.key)} {misspelling}")
         return {item.key: _plain(item.value) for _, item in items}
 
     def has_text(self, name: str) -> bool:
@@ -269,6 +272,12 @@ class Block:
                 self._blocks.warn(at, f"{named} is ignored: {_IGNORED[named]}")
             elif instead and _plain(item.value) in ("", False):
                 continue  # not in use
+            elif (
+                not instead
+                and _plain(item.value) not in ("", False)
+                and (misspelling := describe_misspelling(item.key))
+            ):
+                self._blocks.reject(at, f"{named} {misspelling}")
             elif instead or self._name in _STRICT_BLOCKS:
                 self._blocks.reject(at, f"{named} is not supported{f': {instead}' if instead else ''}")
             else:

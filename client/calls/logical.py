@@ -26,13 +26,22 @@ def list_(path: str, data: Mapping[str, Any] | None, *, stale: bool) -> Call[Log
     return _execute(pb.OPERATION_LIST, path, data, Effect.READ, stale=stale)
 
 
-def write(path: str, data: Mapping[str, Any] | None, *, ignore_unknown: bool = False) -> Call[LogicalResponse]:
+def write(
+    path: str, data: Mapping[str, Any] | None, *, ignore_unknown: bool = False, keep_restrictions: bool = False
+) -> Call[LogicalResponse]:
     """Build the call that creates or updates a path.
 
     A login's only effect is to issue a token. A failed login therefore raises its own error, instead of OutcomeUnknown,
     even if an earlier attempt may have been applied.
     """
-    return _execute(pb.OPERATION_WRITE, path, data, _effect_of(path, Effect.WRITE), ignore_unknown=ignore_unknown)
+    return _execute(
+        pb.OPERATION_WRITE,
+        path,
+        data,
+        _effect_of(path, Effect.WRITE),
+        ignore_unknown=ignore_unknown,
+        keep_restrictions=keep_restrictions,
+    )
 
 
 def patch(path: str, data: Mapping[str, Any] | None, *, ignore_unknown: bool = False) -> Call[LogicalResponse]:
@@ -60,12 +69,14 @@ def _execute(
     *,
     stale: bool = False,
     ignore_unknown: bool = False,
+    keep_restrictions: bool = False,
 ) -> Call[LogicalResponse]:
     request = pb.ExecuteRequest(
         operation=operation,
         path=text(path, name="path").strip("/"),
         data=encode_object(data) if data else b"",
         ignore_unknown=ignore_unknown,
+        keep_restrictions=keep_restrictions,
         has_final_slash=operation not in (pb.OPERATION_READ, pb.OPERATION_LIST) and path.endswith("/"),
     )
     return Call(_METHOD, request, pb.ExecuteResponse, _to_response, effect, stale=stale)

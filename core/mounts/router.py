@@ -21,7 +21,7 @@ from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import Field, nulls_as_empty, parse
-from holdfast.core.plugin.helpers.merge_patch import mark_cleared_maps
+from holdfast.core.plugin.helpers.merge_patch import nulls_as_resets
 from holdfast.core.plugin.helpers.pagination import with_paging
 from holdfast.core.plugin.internal.contract import Action
 from holdfast.core.plugin.internal.hooks import Hooks, resolve_hooks
@@ -139,6 +139,7 @@ class DeclaredAction:
     fields: the captures of its path.
     sudo: whether it requires the sudo capability.
     endpoint: see Route.
+    read_settings: for a write of stored settings, the action that reads them.
     """
 
     action: Action
@@ -146,6 +147,7 @@ class DeclaredAction:
     fields: Mapping[str, str] = field(repr=False)
     sudo: bool
     endpoint: Endpoint
+    read_settings: Action | None = None
 
 
 class Router:
@@ -205,10 +207,10 @@ class Router:
         operation = _operation(found.spec, request)
         declared = operation.fields
         if request.operation is Operation.PATCH:
-            request = msgspec.structs.replace(request, data=mark_cleared_maps(request.data, declared))
+            request = msgspec.structs.replace(request, data=nulls_as_resets(request.data, declared))
         if request.vault_api:
             declared = operation.vault_fields or declared
-            request = _with_nulls_replaced(request, declared, found)
+            request = with_nulls_replaced(request, declared, found.fields, clears=found.spec.null_clears)
         data, ignored = parse_parameters(request, declared, found.endpoint, free_form=operation.free_form)
         return found.route(operation, data, ignored)
 
@@ -230,7 +232,11 @@ class Router:
             return None
         if operation.action is None:
             return None
-        return DeclaredAction(operation.action, operation.fields, found.fields, found.spec.sudo, found.endpoint)
+        is_setting = found.spec.null_clears and request.operation in _FALLBACK
+        read_settings = found.spec.operations[Operation.READ].action if is_setting else None
+        return DeclaredAction(
+            operation.action, operation.fields, found.fields, found.spec.sudo, found.endpoint, read_settings
+        )
 
     def find(
         self, table: MountTable, path: str, operation: Operation, scope: Scope, *, vault_mode: bool = False
@@ -340,11 +346,13 @@ def parse_parameters(
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 
 
-def _with_nulls_replaced(request: Request, declared: Mapping[str, Field], found: MatchedPath) -> Request:
-    """Return a write with its nulls replaced. Raises InvalidArgument if a parameter must not be null."""
+def with_nulls_replaced(
+    request: Request, declared: Mapping[str, Field], captures: Mapping[str, str], *, clears: bool
+) -> Request:
+    """Return a write of Vault's API with its nulls replaced. See `nulls_as_empty`, also for the errors."""
     if not (request.operation in _FALLBACK and None in request.data.values()):
         return request
-    data = nulls_as_empty(request.data, declared, clears=found.spec.null_clears, captures=found.fields)
+    data = nulls_as_empty(request.data, declared, clears=clears, captures=captures)
     return msgspec.structs.replace(request, data=data)
 
 

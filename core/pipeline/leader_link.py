@@ -12,6 +12,7 @@ from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import NoLeader, OutcomeUnknown
+from holdfast.storage.feature_level import FeatureLevel
 
 
 class Submitter(Protocol):
@@ -63,6 +64,8 @@ class LeaderLink:
         request = call.request
         intake = self._intake
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
+        if request.keeps_restrictions and await intake.committer.transaction().feature_level() < FeatureLevel.V0_10:
+            request = msgspec.structs.replace(request, keeps_restrictions=False)  # the leader may not know the field
         forwarder = self._forwarder
         is_authorization = call.kind is CallKind.AUTHORIZATION
         sending = (forwarder.forward_authorization if is_authorization else forwarder.forward)(leader_id, request)

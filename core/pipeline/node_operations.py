@@ -27,7 +27,7 @@ import structlog
 
 from holdfast.common.tasks import shield
 from holdfast.core.audit.trail import CANCELLED
-from holdfast.core.mounts.router import DeclaredAction, parse_parameters
+from holdfast.core.mounts.router import DeclaredAction, parse_parameters, with_nulls_replaced
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
@@ -41,6 +41,7 @@ from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.plugin.internal.contract import ActionContext, Guard
 from holdfast.core.plugin.internal.node_actions import OutageAccess
+from holdfast.core.plugin.internal.restricting_parameters import check_nulls, find_nulls
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
@@ -50,6 +51,7 @@ from holdfast.proto.errors import (
     HoldfastError,
     Inconsistent,
     NoLeader,
+    NotFound,
     NotLeader,
     OutcomeUnknown,
     Overloaded,
@@ -296,9 +298,17 @@ class ActionRunner:
         return response
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
-        data, ignored = parse_parameters(request, declared.parameters, declared.endpoint)
+        parameters, read_settings = declared.parameters, declared.read_settings
+        sent = request
+        if request.vault_api:
+            sent = with_nulls_replaced(request, parameters, declared.fields, clears=read_settings is not None)
+        data, ignored = parse_parameters(sent, parameters, declared.endpoint)
         reads = CallerReads(self.intake, self.admission, request)
         try:
+            if read_settings is not None and (nulls := find_nulls(request.data, parameters)):
+                with suppress(NotFound):
+                    stored = await read_settings.run(ActionContext(request, declared.fields, {}, caller, reads))
+                    check_nulls(nulls, parameters, stored.data or {})
             response = await declared.action.run(ActionContext(request, declared.fields, data, caller, reads))
         except BadRecord as error:  # an action has its own transactions, and is never repeated
             self.intake.runtime.on_inconsistent(Inconsistency(problem=error.message))

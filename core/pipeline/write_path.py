@@ -19,13 +19,14 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.binary_requests import BinaryRequests
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
-from holdfast.core.pipeline.contexts import run_handler, view_of
+from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
+from holdfast.core.pipeline.restriction_guard import run_guarded
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_approval_unused, check_use_left, count_use
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.unique_names import UniqueNames
@@ -330,7 +331,7 @@ class WritePath:
         call.trail.issued_token = None  # that of an earlier evaluation
         if call.request.unique_name:
             await self._stages.unique_names.check(admitted.target.txn, admitted.route, is_remote=call.is_remote)
-        result = await run_handler(admitted)
+        result = await run_guarded(admitted)
         if result.resume is None:
             return admitted, result
         call.wrapping_token = result.resume.wrapping_token
@@ -339,7 +340,7 @@ class WritePath:
             self._stages.check_disk_space()
         if approved.route.spec.action is not None:  # the action runs after this commit
             return approved, Response(granted=msgspec.msgpack.encode(result.resume.request))
-        return approved, await run_handler(approved)
+        return approved, await run_guarded(approved)
 
 
 def _only_reads(admitted: Admitted) -> bool:

@@ -10,7 +10,7 @@ import base64
 import binascii
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import Any, ClassVar, NamedTuple
@@ -107,6 +107,8 @@ class Field(ABC):
     hints: FormHints | None = None
     null_value: Any = EMPTY
     """What null stands for on Vault's API. None: an omitted parameter. `EMPTY`: see `nulls_as_empty`."""
+    restricts: bool | Callable[[Any], bool] | None = None
+    """Whether a stored value, or which, is a restriction. None: `internal/restricting_parameters.py` derives it."""
     label: str = ""
     """The label in a form, if the one that `labels.label_of` derives from the name is not clear."""
     value_format: Format | None = None
@@ -524,7 +526,8 @@ def nulls_as_empty(
 
     Vault reads null as the zero value of the parameter's type. In an action, that mostly has the effect of omitting
     the parameter, so only the exceptions declare a `null_value`. In a stored object, a zero value can lift a
-    restriction, so null clears only what restricts nothing.
+    restriction, so null clears only what grants or describes. `pipeline/restriction_guard.py` rejects a null for a
+    stored restriction.
 
     clears: the request writes a stored object. captures: the names of the path's captures.
     """
@@ -544,12 +547,12 @@ def nulls_as_empty(
     return result
 
 
-_CONTENT = frozenset({"custom_metadata", "data", "description", "metadata", "options"})
+DESCRIPTIVE = frozenset({"custom_metadata", "data", "description", "metadata", "options"})
 """The parameters that describe an object or hold a secret, in every engine that has them."""
 
 
 def _restricts_nothing(name: str, spec: Field) -> bool:
-    return name in _CONTENT or (isinstance(spec, Texts) and spec.if_empty is IfEmpty.NOTHING)
+    return name in DESCRIPTIVE or (isinstance(spec, Texts) and spec.if_empty is IfEmpty.NOTHING)
 
 
 def initial_value(spec: Field) -> Any:
@@ -565,8 +568,11 @@ def not_null(name: str) -> InvalidArgument:
 
 
 def _null_value(spec: Field) -> Any:
-    if spec.null_value is not EMPTY:
-        return spec.null_value
+    return empty_value(spec) if spec.null_value is EMPTY else spec.null_value
+
+
+def empty_value(spec: Field) -> Any:
+    """Return the zero value of a parameter's type, or None if it has none."""
     types = spec.schema().get("type", "")
     empty = _EMPTY.get(types if isinstance(types, str) else types[0])
     return None if empty is None else empty()

@@ -102,6 +102,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
             vault_api=self.vault_api,
             ignore_unknown=self.ignore_unknown,
             has_final_slash=False,
+            keeps_restrictions=False,
             token="",
             request_id=None,
             wrap_ttl_s=0,

@@ -55,7 +55,7 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
         Texts("The regions of sts_fallback_endpoints, in the same order.", distinct=False, if_empty=IfEmpty.NOTHING),
     ] = ()
     max_retries: Annotated[
-        int, Integer("How often a throttled or failed call is retried. -1 means 3 times.", minimum=-1)
+        int, Integer("How often a throttled or failed call is retried. -1 means 3 times.", minimum=-1, restricts=False)
     ] = -1
     username_template: Annotated[str, Text("The template for the names of users and sessions.", bytes_max=2048)] = ""
     disable_automated_rotation: DisableRotation = False

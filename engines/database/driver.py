@@ -79,6 +79,10 @@ class Driver(Protocol):
         """Raise InvalidArgument if the URL is malformed, has no host or uses a forbidden option."""
         ...
 
+    def lacks_tls_mode(self, target: Target) -> bool:
+        """Return whether a server is on another machine, and nothing says how to use TLS. Raises as `check` does."""
+        ...
+
     def verifies_server(self, target: Target) -> bool:
         """Return whether connections require TLS and verify the server's certificate. Raises as `check` does."""
         ...

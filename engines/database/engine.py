@@ -437,7 +437,8 @@ class DatabaseEngine:
         """Create or update a connection, verifying it first unless `verify_connection` is false."""
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
-        after = await self._build_config(ctx, before)
+        after = await self._build_config(ctx, before, checks_unused=True)
+        await self._check_tls_mode(before, after)
         repointing = _find_repointing(name, before, after)
         warnings = await repointing.warn(view) if repointing else ()
 
@@ -468,6 +469,28 @@ class DatabaseEngine:
         side_effect = SideEffect(do=verify, record=record, destination=ctx.fields["name"])
         return Response(act=side_effect, warnings=warnings, used_undeclared=after.binary is not None)
 
+    async def _check_tls_mode(self, before: Config | None, after: Config) -> None:
+        """Raise InvalidArgument if a new address leaves TLS to the driver's default, which verifies no server."""
+        driver = await self._connections.user_driver(after)
+        if not driver.lacks_tls_mode(after):
+            return
+        is_same_server = before and (before.plugin_name, _name_servers(before)) == (
+            after.plugin_name,
+            _name_servers(after),
+        )
+        if before and is_same_server:
+            try:
+                if driver.lacks_tls_mode(before):
+                    return
+            except InvalidArgument:
+                pass  # the stored URL never worked, so it sets no precedent
+        raise InvalidArgument(
+            "connection_url names no TLS mode, so the server would not be verified and passwords could be read: add"
+            " sslmode=verify-full for PostgreSQL, tls=true for MySQL or MongoDB, or set tls_ca. To connect without"
+            " TLS, add sslmode=disable or tls=false",
+            field="connection_url",
+        )
+
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
         self._root.adopt(view, ctx.fields["name"], await self._build_config(ctx, None), ctx.now.timestamp())
@@ -485,8 +508,11 @@ class DatabaseEngine:
         else:
             await self._connections.verify(msgspec.structs.replace(config, next_password=""), until)
 
-    async def _build_config(self, ctx: HandlerContext, before: Config | None) -> Config:
-        """Apply the request's parameters to a stored connection, if any, and validate the result."""
+    async def _build_config(self, ctx: HandlerContext, before: Config | None, *, checks_unused: bool = False) -> Config:
+        """Apply the request's parameters to a stored connection, if any, and validate the result.
+
+        checks_unused: reject a misspelled or misplaced parameter. An import accepts it, for the sake of the leases.
+        """
         sent = {key: value for key, value in ctx.data.items() if value is not None}
         other = sent.pop("other_details", {})
         if other.keys() & _CONFIG.keys():
@@ -504,6 +530,11 @@ class DatabaseEngine:
         if binary := binary_configs.select_plugin(self._connections.plugins, ctx, plugin_name, before):
             after = binary_configs.build(binary, sent, other, before)
         else:
+            if checks_unused:
+                driver = await self._connections.user_driver(Config(plugin_name=plugin_name))
+                unused_details.check_unused(
+                    {name: other[name] for name in other if name not in driver.parameters}, _CONFIG
+                )
             after = await self._build_built_in(sent | {"plugin_name": plugin_name}, other, before)
         # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
         for warning in insecure.accept(await self._connections.all_risks(after)):

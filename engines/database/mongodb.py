@@ -5,11 +5,12 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
+from urllib.parse import urlsplit
 
 import pymongo
 from pymongo.errors import OperationFailure, PyMongoError
 
-from holdfast.common.insecure import Risk
+from holdfast.common.insecure import Risk, is_loopback
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database.driver import PASSWORD, Revocation, report_open_sessions
 from holdfast.engines.database.driver_parameters import MONGODB, parse_settings
@@ -63,6 +64,10 @@ class MongodbDriver:
         if config.target.tls.certificate:
             raise FailedPrecondition("the connection logs in with a client certificate")
         return static_user_url(config.target)
+
+    def lacks_tls_mode(self, config: Config) -> bool:
+        url = parse_url(config.target)
+        return not (url.names_tls_mode or all(is_loopback(urlsplit(f"//{host}").hostname or "") for host in url.hosts))
 
     def risks(self, config: Config) -> list[Risk]:
         if parse_url(config.target).verifies_server:

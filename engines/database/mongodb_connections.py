@@ -80,6 +80,8 @@ class Url(NamedTuple):
     """Percent-encoded, and may contain the placeholder. Empty if the login uses no password."""
     database: str
     options: dict[str, str]
+    names_tls_mode: bool
+    """Whether the URL or a parameter decides on TLS, as opposed to the default, which is none."""
 
     @property
     def verifies_server(self) -> bool:
@@ -134,6 +136,7 @@ def parse_url(target: Target) -> Url:
     hosts, options = found["hosts"].lower().split(","), _parse_options(found["options"] or "")
     if not all((host := _HOST.fullmatch(text)) and 0 < int(host["port"] or 1) < 65_536 for text in hosts):
         raise _invalid("has an invalid host: use a host name or an IP address, with an optional port")
+    has_tls_option = "tls" in options
     options.setdefault("tls", "true" if found["srv"] else "false")
     if target.tls.ca or target.tls.certificate:  # as in Vault, these override the URL
         options |= {"tls": "true", "tlsinsecure": "false"}
@@ -148,7 +151,7 @@ def parse_url(target: Target) -> Url:
     database = unquote(found["database"] or "")
     for name in filter(None, (database, options.get("authsource"))):
         check_database(name, "connection_url")
-    return Url(bool(found["srv"]), hosts, user, password, database, options)
+    return Url(bool(found["srv"]), hosts, user, password, database, options, has_tls_option or options["tls"] == "true")
 
 
 def static_user_url(target: Target) -> str:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pymysql
 
+from holdfast.common.insecure import is_loopback
 from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database import mysql_lockout as lockout
@@ -43,6 +44,10 @@ class MysqlDriver:
 
     def check(self, target: Target) -> None:
         parse_dsn(target)
+
+    def lacks_tls_mode(self, target: Target) -> bool:
+        dsn = parse_dsn(target)
+        return not (dsn.tls or is_loopback(dsn.host))
 
     def verifies_server(self, target: Target) -> bool:
         return parse_dsn(target).tls == "true"

@@ -8,6 +8,7 @@ from weakref import WeakValueDictionary
 
 from psycopg import errors, pq
 
+from holdfast.common.insecure import is_loopback
 from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import postgresql_lockout as lockout
@@ -61,6 +62,12 @@ class PostgresDriver:
                     f"{field} applies only to MySQL: use sslmode, host and hostaddr in connection_url", field=field
                 )
         parse_url(target, "")
+
+    def lacks_tls_mode(self, target: Target) -> bool:
+        parameters = parse_url(target, "")
+        hosts = (parameters.get("hostaddr") or parameters["host"]).split(",")
+        is_local = all(is_loopback(host) or host.startswith(("/", "@")) for host in hosts)
+        return not (is_local or parameters.get("sslmode") or parameters.get("sslrootcert") == "system")
 
     def verifies_server(self, target: Target) -> bool:
         parameters = parse_url(target, "")

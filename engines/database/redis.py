@@ -81,6 +81,9 @@ class RedisDriver:
     def build_login_url(self, config: Config) -> str:
         return config.connection_url  # unused: the login comes from `username` and `password`
 
+    def lacks_tls_mode(self, config: Config) -> bool:  # noqa: ARG002
+        return False  # it has no URL, and Terraform's provider cannot send tls=false
+
     def risks(self, config: Config) -> list[Risk]:
         server = _parse_server(config)
         if server.tls and not server.insecure_tls:

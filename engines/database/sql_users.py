@@ -53,6 +53,9 @@ class SqlUsers:
         require_login_placeholders(config.connection_url)
         return config.connection_url
 
+    def lacks_tls_mode(self, config: Config) -> bool:
+        return self._driver.lacks_tls_mode(config.target)
+
     def risks(self, config: Config) -> list[Risk]:
         if self._driver.verifies_server(config.target):
             return []

@@ -7,6 +7,8 @@ from typing import Any
 import msgspec
 
 from holdfast.common.insecure import Risk
+from holdfast.core.mounts.misspelled_parameters import check_unknown
+from holdfast.core.plugin import Field
 from holdfast.proto.errors import InvalidArgument
 
 _BYTES_MAX = 64 * 1024
@@ -30,6 +32,17 @@ def risks(details: Mapping[str, Any]) -> list[Risk]:
     problem = "an unknown parameter looks like a TLS setting, but has no effect"  # its name may be a secret
     remedy = "set it to an empty string, and use tls_ca, tls_certificate_key or an option in connection_url"
     return [Risk("other_details", problem, remedy)]
+
+
+def check_unused(details: Mapping[str, Any], declared: Mapping[str, Field]) -> None:
+    """Raise InvalidArgument for a parameter that the driver would ignore although it plainly should have an effect."""
+    check_unknown({name: value for name, value in details.items() if name not in declared}, declared)
+    if any(_requests_tls(name, value) for name, value in details.items()):
+        raise InvalidArgument(
+            "a parameter looks like a TLS setting, but this driver has no such parameter: put sslmode or tls in"
+            " connection_url, and certificates in tls_ca and tls_certificate_key",
+            field="other_details",
+        )
 
 
 def _requests_tls(name: str, value: Any) -> bool:

@@ -71,6 +71,10 @@ class UserDriver(Protocol):
         """
         ...
 
+    def lacks_tls_mode(self, config: Config) -> bool:
+        """Return whether the URL names another machine, and nothing says how to use TLS. Raises as `check` does."""
+        ...
+
     def risks(self, config: Config) -> list[Risk]:
         """Return the insecure settings, such as an unverified server certificate. Raises as `check` does."""
         ...

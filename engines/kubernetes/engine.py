@@ -48,7 +48,7 @@ from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, F
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
-from holdfast.engines.kubernetes.manifests import Rules, parse_rules, warn_of_unknown_fields
+from holdfast.engines.kubernetes.manifests import Rules, parse_rules
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CONFIG = "config"
@@ -312,7 +312,7 @@ class KubernetesEngine:
             raise InvalidArgument("token_default_ttl cannot be greater than token_max_ttl", field="token_default_ttl")
         namespaces = tuple(sorted({name.lower() for name in role.allowed_kubernetes_namespaces}))
         role = msgspec.structs.replace(role, kubernetes_role_type=kind, allowed_kubernetes_namespaces=namespaces)
-        warnings = insecure.accept(role.risks()) + warn_of_unknown_fields(role.generated_role_rules)
+        warnings = insecure.accept(role.risks())
         _ROLES.save(ctx, view, role)
         return Response(warnings=warnings)
 

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from holdfast.common.spelling import find_intended
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.label_selectors import expand_json_tabs, parse_document
 from holdfast.proto.errors import InvalidArgument
@@ -26,6 +27,13 @@ class Rules(Text):
                 f'{name} must be {{"rules": [...]}}, as in a Kubernetes Role',
                 field=name,
             )
+        if unknown := [str(key) for rule in parse_rules(text) for key in rule if key not in RULE_FIELDS]:
+            intended = find_intended(unknown[0], RULE_FIELDS)
+            advice = f"did you mean {intended}?" if intended else f"use only {', '.join(RULE_FIELDS)}"
+            raise InvalidArgument(
+                f"{name} has a field that Kubernetes ignores, so tokens could get more access than intended: {advice}",
+                field=name,
+            )
         return text
 
 
@@ -35,17 +43,6 @@ def parse_rules(text: str) -> list[dict[str, Any]]:
     rules = document.get("rules") if isinstance(document, dict) else None
     valid = isinstance(rules, list) and all(isinstance(rule, dict) and rule.get("verbs") for rule in rules)
     return [_normalize_case(rule) for rule in rules] if valid and rules else []
-
-
-def warn_of_unknown_fields(text: str) -> tuple[str, ...]:
-    """Return a warning if a rule has a field that the API server would ignore."""
-    if all(name in RULE_FIELDS for rule in parse_rules(text) for name in rule):
-        return ()
-    warning = (
-        "generated_role_rules has a field that Kubernetes ignores, so tokens may get more access than intended: use"
-        f" only {', '.join(RULE_FIELDS)}"
-    )
-    return (warning,)
 
 
 def _normalize_case(rule: dict[str, Any]) -> dict[str, Any]:

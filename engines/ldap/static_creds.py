@@ -35,9 +35,9 @@ from holdfast.engines.ldap.records import (
 from holdfast.proto.errors import FailedPrecondition
 
 _PARAMETERS: Mapping[str, Field] = {
-    "username": Text("The name of an existing account. Cannot be changed later.", default=None),
+    "username": Text("The name of an existing account. Cannot be changed later.", default=None, restricts=False),
     "dn": Text("The DN of the account. If omitted, the account is searched for by username.", default=None),
-    "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),
+    "rotation_period": Duration("The interval between password rotations: at least 5 seconds.", restricts=False),
     "skip_import_rotation": Boolean(
         "Do not rotate the password when the role is created, but only when it is first due.", default=None
     ),

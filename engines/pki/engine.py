@@ -45,7 +45,13 @@ from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issuance import issue_sign as issuing
 from holdfast.engines.pki.issuance.issue_sign import ROLES
 from holdfast.engines.pki.issuance.name_validation import check_other_sans, check_patterns
-from holdfast.engines.pki.issuance.purposes import diagnose_purposes, warn_of_purposes
+from holdfast.engines.pki.issuance.purposes import (
+    check_key_usage,
+    check_purposes,
+    diagnose_purposes,
+    warn_of_purposes,
+    without_blank_purposes,
+)
 from holdfast.engines.pki.issuers import ca_generation as authorities
 from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
@@ -260,8 +266,7 @@ async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
 async def _patch_role(ctx: HandlerContext, view: StorageView) -> Response:
     """Update only the role parameters that the request contains."""
     current = await ROLES.existing(ctx, view)
-    data = {name: getattr(current, name) for name in role.ROLE_FIELDS} | role.provided_fields(ctx.data)
-    return await _save_role(ctx, view, data, current)
+    return await _save_role(ctx, view, role.patched_role(current, ctx.data), current)
 
 
 async def _save_role(
@@ -273,6 +278,9 @@ async def _save_role(
     if data["serial_number_source"] == "" and new_role.serial_number_source != role.JSON_ONLY:
         new_role = msgspec.structs.replace(new_role, serial_number_source="")  # Vault's other spelling of json-csr
     check_other_sans(new_role)
+    check_key_usage(new_role)
+    check_purposes(new_role)
+    new_role = without_blank_purposes(new_role)
     warnings = insecure.accept(unmatchable(check_patterns, new_role))
     warnings += warn_of_purposes(new_role)
     ROLES.save(ctx, view, new_role)

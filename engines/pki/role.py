@@ -9,6 +9,7 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Duration, Field, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.declared import parameters, response
+from holdfast.core.plugin.fields import FormHints
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.issuance.certificate_policies import PolicyIdentifiers
@@ -19,6 +20,8 @@ from holdfast.proto.errors import InvalidArgument
 
 ANY_KEY = "any"
 JSON_ONLY, JSON_OR_CSR = "json", "json-csr"
+
+_DEFAULT_KEY_BITS = (0, 256, 2048)
 
 _PRINTABLE = re.compile(r"[A-Za-z0-9 '()+,./:=?-]+")
 """ASN.1's PrintableString, in which a country is encoded."""
@@ -72,7 +75,16 @@ class Role(Record, frozen=True, kw_only=True):
     ] = False
     allow_token_displayname: Annotated[bool, Boolean("Allow the display name of the caller's token as a name.")] = False
     enforce_hostnames: Annotated[bool, Boolean("Allow only valid host names.")] = True
-    allow_ip_sans: Annotated[bool, Boolean("Allow IP subject alternative names.")] = True
+    allow_ip_sans: Annotated[
+        bool,
+        Boolean(
+            "Allow any IP address as a subject alternative name. If omitted, it follows allow_any_name, and a role with"
+            " allow_localhost allows loopback addresses.",
+            restricts=lambda is_allowed: not is_allowed,
+        ),
+    ] = True
+    allows_loopback_ips: bool = False
+    """The role was written without `allow_ip_sans`. A release that does not know this field allows no address."""
     allowed_uri_sans: Annotated[
         tuple[str, ...], _AsWritten("The allowed URI subject alternative names. * matches any characters.")
     ] = ()
@@ -92,22 +104,37 @@ class Role(Record, frozen=True, kw_only=True):
     code_signing_flag: Annotated[bool, Boolean("Add the extended key usage for code signing.")] = False
     email_protection_flag: Annotated[bool, Boolean("Add the extended key usage for email protection.")] = False
     key_type: Annotated[str, Text("The type of the key.", choices=(*keys.KEY_TYPES, ANY_KEY))] = "rsa"
-    key_bits: Annotated[int, Integer("The key size in bits. 0 selects the default for the key type.", maximum=8192)] = 0
+    key_bits: Annotated[
+        int,
+        Integer(
+            "The key size in bits. 0 selects the default for the key type.",
+            maximum=8192,
+            restricts=lambda bits: bits not in _DEFAULT_KEY_BITS,
+        ),
+    ] = 0
     signature_bits: Annotated[
-        int, Integer("The size of the signature's hash in bits. 0 selects it from the issuer's key.")
+        int, Integer("The size of the signature's hash in bits. 0 selects it from the issuer's key.", restricts=False)
     ] = 0
     use_pss: Annotated[bool, Boolean("Sign with PSS padding if the issuer has an RSA key.")] = False
     key_usage: Annotated[
         tuple[str, ...],
         _AsWritten(
             "The key usages: DigitalSignature, KeyAgreement, KeyEncipherment, ...",
-            null_value=None,  # a certificate without key usages allows them all
+            if_empty=IfEmpty.EVERYTHING,
         ),
     ] = ()
     ext_key_usage: Annotated[
-        tuple[str, ...], _AsWritten("Additional extended key usages: TimeStamping, OcspSigning, ...")
+        tuple[str, ...],
+        _AsWritten(
+            "Additional extended key usages: TimeStamping, OcspSigning, ...",
+            if_empty=IfEmpty.EVERYTHING,
+            keeps_blank=True,
+        ),
     ] = ()
-    ext_key_usage_oids: Annotated[tuple[str, ...], _AsWritten("Additional extended key usages, as OIDs.")] = ()
+    ext_key_usage_oids: Annotated[
+        tuple[str, ...],
+        _AsWritten("Additional extended key usages, as OIDs.", if_empty=IfEmpty.EVERYTHING, keeps_blank=True),
+    ] = ()
     use_csr_common_name: Annotated[bool, Boolean("Take the common name from the CSR.")] = True
     use_csr_sans: Annotated[bool, Boolean("Take the subject alternative names from the CSR.")] = True
     ou: Annotated[
@@ -176,12 +203,29 @@ class Role(Record, frozen=True, kw_only=True):
 
 
 _DEFAULT_KEY_USAGE = ("DigitalSignature", "KeyAgreement", "KeyEncipherment")
-_NEW_DEFAULTS = {"key_usage": _DEFAULT_KEY_USAGE, "subject_order": None, "serial_number_source": None}
-ROLE_FIELDS: Mapping[str, Field] = {
-    name: dataclasses.replace(field, default=_NEW_DEFAULTS.get(name, field.default))
-    for name, field in parameters(Role, replaces=True).items()
+_INITIAL = {
+    "key_usage": _DEFAULT_KEY_USAGE,
+    "allow_ip_sans": False,
+    "subject_order": VAULT_ORDER,
+    "serial_number_source": JSON_OR_CSR,
 }
-PATCH_FIELDS: Mapping[str, Field] = parameters(Role)
+"""The values of a new role that differ from those of `Role`."""
+
+_DERIVED = ("allow_ip_sans", "subject_order", "serial_number_source")
+"""The parameters whose omission `role_from_request` must see."""
+
+
+def _declare(*, replaces: bool) -> dict[str, Field]:
+    fields = parameters(Role, replaces=replaces)
+    for name, initial in _INITIAL.items():
+        hints = FormHints(initial, required_to_create=False, has_effect=True)
+        default = initial if replaces and name not in _DERIVED else None
+        fields[name] = dataclasses.replace(fields[name], default=default, hints=hints)
+    return fields
+
+
+ROLE_FIELDS: Mapping[str, Field] = _declare(replaces=True)
+PATCH_FIELDS: Mapping[str, Field] = _declare(replaces=False)
 SUBJECT: Mapping[str, Field] = {
     name: ROLE_FIELDS[name]
     for name in ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
@@ -220,6 +264,8 @@ def role_from_request(data: Mapping[str, Any], current: Role | None) -> Role:
     }
     for name, default in _SUBJECT_RULES.items():
         values[name] = values[name] or (getattr(current, name) if current else default)
+    if data["allow_ip_sans"] is None:
+        values |= {"allow_ip_sans": data["allow_any_name"], "allows_loopback_ips": True}
     role = Role(**values)
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
@@ -229,6 +275,14 @@ def role_from_request(data: Mapping[str, Any], current: Role | None) -> Role:
     is_unused = role.key_type in (ANY_KEY, "ed25519")  # an unused size is read back unchanged, as in Vault
     bits = role.key_bits if is_unused else keys.resolve_key_bits(role.key_type, role.key_bits)
     return msgspec.structs.replace(role, key_bits=bits, generate_lease=role.generate_lease and not role.no_store)
+
+
+def patched_role(current: Role, data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parameters of a stored role with those of a patch applied."""
+    stored = {name: getattr(current, name) for name in ROLE_FIELDS}
+    if current.allows_loopback_ips:
+        stored["allow_ip_sans"] = None  # still omitted, so it follows a change of allow_any_name
+    return stored | {name: value for name, value in data.items() if value is not None}
 
 
 def with_vault_defaults(role: Role, issuer_key_type: str) -> Role:
@@ -251,8 +305,3 @@ def check_signature_bits(bits: int) -> None:
 def role_to_response(role: Role) -> dict[str, Any]:
     """Return a role in Vault's response format."""
     return response(role)
-
-
-def provided_fields(data: Mapping[str, Any]) -> dict[str, Any]:
-    """Return only the parameters that the request contains."""
-    return {name: value for name, value in data.items() if value is not None}

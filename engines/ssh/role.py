@@ -99,7 +99,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
         tuple[str, ...], CommaList("The extensions that requests may set. * allows all.", if_empty=IfEmpty.NOTHING)
     ] = ()
     default_extensions: Annotated[
-        dict[str, str], Metadata("The extensions for requests that set none, such as permit-pty.")
+        dict[str, str], Metadata("The extensions for requests that set none, such as permit-pty.", restricts=False)
     ] = {}
     default_extensions_template: Annotated[
         bool, Boolean("Expand identity templates in the values of default_extensions.")

@@ -48,6 +48,8 @@ class LogicalService:
         request = request_of(call, operation, path, data, as_stored=operation is Operation.READ)
         if message.ignore_unknown and operation.writes:
             request = msgspec.structs.replace(request, ignore_unknown=True)
+        if message.keep_restrictions and operation.writes:
+            request = msgspec.structs.replace(request, keeps_restrictions=True)
         if message.has_final_slash and operation.writes:
             request = msgspec.structs.replace(request, has_final_slash=True)
         response = await self._handle(request)

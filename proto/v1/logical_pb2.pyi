@@ -53,6 +53,7 @@ class ExecuteRequest(_message.Message):
     DATA_FIELD_NUMBER: _builtins.int
     IGNORE_UNKNOWN_FIELD_NUMBER: _builtins.int
     HAS_FINAL_SLASH_FIELD_NUMBER: _builtins.int
+    KEEP_RESTRICTIONS_FIELD_NUMBER: _builtins.int
     operation: Global___Operation.ValueType
     path: _builtins.str
     data: _builtins.bytes
@@ -63,6 +64,10 @@ class ExecuteRequest(_message.Message):
     """The user wrote the path of this write with a final slash, which the client has removed. The write is rejected
     if an empty variable in place of a last segment would select another route or object.
     """
+    keep_restrictions: _builtins.bool
+    """Reject a write that would reset a stored restriction by omitting it: FAILED_PRECONDITION, with the parameters in
+    the detail `dropped`. Otherwise the write has a warning. It may be ignored below feature level 9.
+    """
     def __init__(
         self,
         *,
@@ -71,10 +76,11 @@ class ExecuteRequest(_message.Message):
         data: _builtins.bytes = ...,
         ignore_unknown: _builtins.bool = ...,
         has_final_slash: _builtins.bool = ...,
+        keep_restrictions: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "has_final_slash", b"has_final_slash", "ignore_unknown", b"ignore_unknown", "operation", b"operation", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "has_final_slash", b"has_final_slash", "ignore_unknown", b"ignore_unknown", "keep_restrictions", b"keep_restrictions", "operation", b"operation", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -59,6 +59,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     """Selects `Core.authorize`."""
     unique_name: bool = False
     plugin_headers: tuple[tuple[str, str], ...] = ()
+    keeps_restrictions: bool = False
     has_final_slash: bool = False
     has_empty_filter: bool = False
     unverified: bool = False

@@ -232,13 +232,16 @@ class KeyPaths:
                 "rotate",
                 "The data encryption key.",
                 PathSpec("", new_key(), "Rotates the data key.", sudo=True),
-                PathSpec("config", rotation_policy(), "Automatic rotation of the data key.", sudo=True),
+                PathSpec(
+                    "config", rotation_policy(), "Automatic rotation of the data key.", sudo=True, null_clears=True
+                ),
                 PathSpec("keyring", new_key("sys/rotate"), "Rotates the data key (OpenBao's path).", sudo=True),
                 PathSpec(
                     "keyring/config",
                     rotation_policy("sys/rotate/config"),
                     "Automatic rotation of the data key (OpenBao's path).",
                     sudo=True,
+                    null_clears=True,
                 ),
                 *rekeying("root/", "sys/rekey/init"),  # OpenBao's names
                 diagnose=self._diagnose_policy,

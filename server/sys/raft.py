@@ -37,21 +37,31 @@ _DEMOTE = _SERVER | {"force": Boolean("Demote the node even if it is the last re
 
 _DURATION_S_MAX = 10 * 365 * 86_400
 _AUTOPILOT = {
-    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members."),
+    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members.", null_value=False),
     "dead_server_last_contact_threshold": Duration(
-        "How long a member must be out of contact to count as dead.", exact=True, maximum=_DURATION_S_MAX
+        "How long a member must be out of contact to count as dead.",
+        restricts=False,
+        exact=True,
+        maximum=_DURATION_S_MAX,
     ),
     "min_quorum": Integer(
         "The minimum number of voters that must remain when dead members are removed.", maximum=2**53
     ),
     "server_stabilization_time": Duration(
-        "How long a new member must be healthy before it becomes a voter.", exact=True, maximum=_DURATION_S_MAX
+        "How long a new member must be healthy before it becomes a voter.",
+        restricts=False,
+        exact=True,
+        maximum=_DURATION_S_MAX,
     ),
     "last_contact_threshold": Duration(
-        "How long a member may be out of contact and still count as healthy.", exact=True, maximum=_DURATION_S_MAX
+        "How long a member may be out of contact and still count as healthy.",
+        restricts=False,
+        exact=True,
+        maximum=_DURATION_S_MAX,
     ),
     "max_trailing_logs": Integer(
         "How many log entries a member may lag and still count as healthy.",
+        restricts=False,
         maximum=2**53,
     ),
 }
@@ -147,6 +157,7 @@ class RaftPaths:
                     {read: node_operation(self._autopilot_config, "Read the autopilot configuration."), update: change},
                     "The autopilot configuration.",
                     sudo=True,
+                    null_clears=True,
                 ),
             )
         ]
@@ -250,8 +261,6 @@ class RaftPaths:
             for name, value in ctx.data.items()
             if value is not None
         }
-        if ctx.request.vault_api and ctx.request.data.get("cleanup_dead_servers", True) is None:
-            change["cleanup_dead_servers"] = False  # as in Vault; the router replaces no null in a node operation
         has_null = ctx.request.vault_api and not _AUTOPILOT.keys().isdisjoint(ctx.request.data)
         if not (change or has_null):
             raise InvalidArgument("no autopilot setting was given: send at least one", field="configuration")

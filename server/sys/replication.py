@@ -334,6 +334,7 @@ class ReplicationPaths:
                     "The filter that selects the mounts and namespaces of a performance secondary.",
                     captures={"id": "The ID of the secondary."},
                     sudo=True,
+                    null_clears=True,
                 ),
                 PathSpec(
                     "dr/primary/config",

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.common import sockaddr
-from holdfast.common.empty_settings import EMPTY_SETTING, is_empty_setting
+from holdfast.common.empty_settings import EMPTY_SETTING, RESTRICTING_SETTINGS, describe_misspelling, is_empty_setting
 from holdfast.common.file_kinds import exists
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
@@ -225,7 +225,7 @@ class Block:
         return blocks
 
     def finish(self) -> None:
-        """Warn about each setting that was read and is empty. Warn about, or reject, each setting that was not read.
+        """Warn about, or reject, each setting that is empty or was not read.
 
         An unread one that is false or empty asks for nothing. It is never rejected, and is reported only if it is
         unknown.
@@ -233,7 +233,7 @@ class Block:
         for key, items in self._items.items():
             if key in self._read:
                 if key not in self._from_environment and is_empty_setting(_plain(items[-1][1].value)):
-                    self.warn(key, EMPTY_SETTING)
+                    self.note(Severity.ERROR if key in RESTRICTING_SETTINGS else Severity.WARNING, key, EMPTY_SETTING)
                 continue
             setting = f"{self.name}.{key}".lstrip(".")
             if not any(_requests_something(_plain(item.value)) for _, item in items):
@@ -241,7 +241,9 @@ class Block:
                     self.warn(key, f"ignored: {UNKNOWN}")
                 continue
             rejected, explanation = classify(setting)
-            if rejected:
+            if not is_known(setting) and (misspelling := describe_misspelling(key)):
+                self.reject(key, misspelling)
+            elif rejected:
                 self.reject(key, explanation)
             else:
                 self.warn(key, f"ignored: {explanation}")

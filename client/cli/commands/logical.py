@@ -64,9 +64,10 @@ def _print_body(app: App, path: str, parameters: dict[str, Any]) -> None:
 @_path
 @_data
 @click.option("-f", "--force", is_flag=True, help="Allow a write without data.")
+@click.option("--yes", is_flag=True, help="Let the write reset the stored restrictions that it omits, without asking.")
 @field_option
 @pass_app
-def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -> None:  # noqa: FBT001
+def write(app: App, path: str, data: tuple[str, ...], field: str, *, force: bool, yes: bool) -> None:
     """Write data to an API path.
 
     Data arguments have the same syntax as in `holdfast kv put`. `holdfast write` exits with 2 if the response says that
@@ -81,8 +82,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
         raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
     path = check_api_path(app, path)
     parameters = app.data(data).fields
-    with logical_dialect(app).connect(path, "put") as client:
-        response = client.logical.write(path, parameters, ignore_unknown=True)
+    response = logical_dialect(app).write(path, parameters, yes=yes)
     show_response(app, response, field, done="Written.", vault=f"Success! Data written to: {path.strip('/')}")
     if not app.follows(Difference.NEGATIVE_RESULT) and _is_failed_verification(response.data or {}):
         raise FailedPrecondition("the verification failed: what was checked is not valid.")

@@ -19,6 +19,9 @@ class LogicalDialect(Protocol):
     def connect(self, path: str, kv_command: str) -> AbstractContextManager[ApiClient]:
         """Open the client for a path. `kv_command` does the same to a KV secret, and an error may suggest it."""
 
+    def write(self, path: str, parameters: Mapping[str, Any], *, yes: bool) -> LogicalResponse:
+        """Send a write. yes: it may reset the stored restrictions that it omits."""
+
     def has_result(self, response: LogicalResponse) -> bool:
         """Return whether a read found anything."""
 

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any
 from holdfast.client.cli.app import App
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.dialects import Dialect
+from holdfast.client.cli.output.errors import Declined
 from holdfast.client.cli.output.formats import table
 from holdfast.common.kv_paths import KvPath
-from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.requests.api_client import ApiClient
     from holdfast.client.results import LogicalResponse
     from holdfast.client.sync import Client
 
@@ -21,7 +21,7 @@ class NativeLogical(Dialect):
     """Implements `LogicalDialect`."""
 
     @contextmanager
-    def connect(self, path: str, kv_command: str) -> Iterator[ApiClient]:
+    def connect(self, path: str, kv_command: str) -> Iterator[Client]:
         """Yield a client. NotFound gets a hint if a KV version 2 path lacks its `data/` or `metadata/` segment."""
         with self.app.grpc_client() as client:
             try:
@@ -35,6 +35,20 @@ class NativeLogical(Dialect):
                     f"{found.mount} is a KV version 2 mount. Use `holdfast kv {kv_command} {path}` or the API path"
                     f" {api_path}."
                 ) from None
+
+    def write(self, path: str, parameters: Mapping[str, Any], *, yes: bool) -> LogicalResponse:
+        """Send a write. Ask before it resets a stored restriction. Raises Declined, also if nobody can be asked."""
+        with self.connect(path, "put") as client:
+            try:
+                return client.logical.write(path, parameters, ignore_unknown=True, keep_restrictions=not yes)
+            except FailedPrecondition as error:
+                if not (dropped := error.details.get("dropped")):
+                    raise
+            problem = f"This write replaces {path.strip('/')}, and resets what it omits: {dropped.replace(',', ', ')}."
+            if not self.app.interactive:
+                raise Declined(f"{problem} Nothing was done. Send these parameters too, or add -yes to reset them.")
+            self.app.confirm(problem, yes=False)
+            return client.logical.write(path, parameters, ignore_unknown=True)
 
     def has_result(self, response: LogicalResponse) -> bool:
         """Return whether a read found anything."""

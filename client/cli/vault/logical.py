@@ -19,6 +19,11 @@ class VaultLogical(Dialect):
         """Return the client. Its errors suggest nothing."""
         return self.app.vault_client()
 
+    def write(self, path: str, parameters: Mapping[str, Any], *, yes: bool) -> LogicalResponse:  # noqa: ARG002
+        """Send a write without a question, as Vault's command does."""
+        with self.connect(path, "put") as client:
+            return client.logical.write(path, parameters, ignore_unknown=True)
+
     def has_result(self, response: LogicalResponse) -> bool:
         """Return whether a read found anything."""
         return response.data is not None or bool(response.request_id)

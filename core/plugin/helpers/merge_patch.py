@@ -1,10 +1,10 @@
-"""A parameter of a patch that is merged into a stored map, as in a JSON merge patch (RFC 7396)."""
+"""The parameters of a patch, which follow JSON merge patch (RFC 7396): null resets, and a map is merged."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holdfast.core.plugin.fields import Field, NullMap, Object
+from holdfast.core.plugin.fields import Field, NullMap, Object, empty_value, initial_value
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -12,12 +12,21 @@ class MergedMap(Object):
     """A map in which null removes a key. In a patch, null in place of the map removes all keys, in both modes."""
 
 
-def mark_cleared_maps(data: Mapping[str, Any], declared: Mapping[str, Field]) -> dict[str, Any]:
-    """Return a patch's parameters with a `NullMap` for each `MergedMap` that is null, so that it is not omitted."""
+def nulls_as_resets(data: Mapping[str, Any], declared: Mapping[str, Field]) -> dict[str, Any]:
+    """Return a patch's parameters with each null replaced by the value that resets the parameter."""
     return {
-        name: NullMap() if value is None and isinstance(declared.get(name), MergedMap) else value
+        name: _reset_value(declared[name]) if value is None and name in declared else value
         for name, value in data.items()
     }
+
+
+def _reset_value(field: Field) -> Any:
+    if isinstance(field, MergedMap):
+        return NullMap()
+    if field.required or field.secret or isinstance(field.unwrapped(), Object):
+        return None  # not a setting: a secret's data, or the options of the request
+    initial = initial_value(field)
+    return empty_value(field) if initial is None else initial
 
 
 def merge_map(stored: Mapping[str, str], patch: Mapping[str, str | None]) -> dict[str, str]:

@@ -70,6 +70,9 @@ class PluginUsers:
     def build_login_url(self, config: Config) -> str:  # noqa: ARG002
         raise FailedPrecondition("a binary plugin has no such test")
 
+    def lacks_tls_mode(self, config: Config) -> bool:  # noqa: ARG002
+        return False  # only the plugin knows the form of its address
+
     def risks(self, config: Config) -> list[Risk]:
         values = (str(value).lower() for name, value in config.settings.items() if _UNVERIFIED.search(name))
         if {"1", "t", "true"}.isdisjoint(values):

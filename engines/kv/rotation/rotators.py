@@ -5,11 +5,13 @@ Operators configure them, because they determine which hosts nodes connect to.
 rotators/<name>   a `Rotator`
 """
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
+from holdfast.common.insecure import is_loopback
 from holdfast.core.plugin import Duration, Field, HandlerContext, IfEmpty, Response, StorageView, Text, Texts
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
@@ -18,6 +20,9 @@ from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import InvalidArgument, NotFound
+
+_TLS_MODE = re.compile(r"[\s?&](?:sslmode|tls)\s*=\s*[^\s&]")
+_LOOPBACK_URL = re.compile(r"(?:@|@tcp\(|\bhost=)(?:localhost|127(?:\.\d+){3}|\[::1\])(?:[:/)\s]|$)")
 
 FOLDER = "rotators"
 
@@ -100,8 +105,28 @@ async def write_rotator(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(
             "hosts is required: list the hosts that secrets may name, because nodes connect to them", field="hosts"
         )
-    save(view, f"{FOLDER}/{ctx.fields['name']}", rotator)
+    path = f"{FOLDER}/{ctx.fields['name']}"
+    if _lacks_tls_mode(rotator) and _address(rotator) != _address(await find(view, path, Rotator)):
+        raise InvalidArgument(
+            "connection_url names no TLS mode, so the server would not be verified and passwords could be read: send"
+            " a URL with sslmode=verify-full for PostgreSQL, or tls=true for MySQL. To connect without TLS, use"
+            " sslmode=disable or tls=false",
+            field="connection_url",
+        )
+    save(view, path, rotator)
     return Response()
+
+
+def _lacks_tls_mode(rotator: Rotator) -> bool:
+    """Return whether a rotator may connect to a database on another machine with the driver's default for TLS."""
+    url = rotator.connection_url or "{{host}}"
+    if rotator.type not in DATABASES or _TLS_MODE.search(url):
+        return False
+    return not (all(map(is_loopback, rotator.hosts)) if "{{host}}" in url else _LOOPBACK_URL.search(url))
+
+
+def _address(rotator: Rotator | None) -> object:
+    return rotator and (rotator.type, rotator.connection_url, set(rotator.hosts))
 
 
 async def read_rotator(ctx: HandlerContext, view: StorageView) -> Response:

@@ -14,7 +14,7 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import cluster_urls, keys, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance import name_constraints
-from holdfast.engines.pki.issuance.purposes import select_purposes
+from holdfast.engines.pki.issuance.purposes import check_key_usage, check_purposes, select_purposes
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Certificate, Issuer, Urls
@@ -71,8 +71,10 @@ async def sign_and_store(
         issuer = msgspec.structs.replace(issuer, beyond=instead_of_err)
     warnings: list[str] = []
     not_after = expiry(ctx, issuer, role, warnings)
+    check_key_usage(role)
     purposes = select_purposes(role)
     if all(oid != x509.ExtendedKeyUsage.oid.dotted_string for oid, _, _ in plan.extensions):  # else the CSR's apply
+        check_purposes(role)
         warnings += purposes.warnings
     plan = msgspec.structs.replace(
         plan,

@@ -58,11 +58,15 @@ SIGN_VERBATIM: Mapping[str, Field] = {
     **FORMAT,
     # null keeps the default. In Vault it removes the extension, which allows every usage.
     "key_usage": Texts(
-        "The key usages, unless the CSR has its own.", default=VERBATIM.key_usage, if_empty=IfEmpty.NOTHING
+        "The key usages, unless the CSR has its own.", default=VERBATIM.key_usage, if_empty=IfEmpty.EVERYTHING
     ),
-    "ext_key_usage": Texts("The extended key usages, unless the CSR has its own.", if_empty=IfEmpty.NOTHING),
+    "ext_key_usage": Texts(
+        "The extended key usages, unless the CSR has its own.", if_empty=IfEmpty.EVERYTHING, keeps_blank=True
+    ),
     "ext_key_usage_oids": Texts(
-        "Additional extended key usages as OIDs, unless the CSR has its own.", if_empty=IfEmpty.NOTHING
+        "Additional extended key usages as OIDs, unless the CSR has its own.",
+        if_empty=IfEmpty.EVERYTHING,
+        keeps_blank=True,
     ),
     "signature_bits": ROLE_FIELDS["signature_bits"],
     "use_pss": ROLE_FIELDS["use_pss"],

@@ -12,6 +12,7 @@ import idna
 import msgspec
 from cryptography import x509
 
+from holdfast.common.insecure import is_loopback
 from holdfast.core.plugin import Boolean, Caller, Field, IfEmpty, Text, Texts
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.identity_templates import check_template, expand
@@ -78,8 +79,8 @@ def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, re
             f"a DNS name has an invalid label: each label can have up to {_LABEL_LENGTH_MAX} characters",
             field="common_name",
         )
-    if requested.ips and not role.allow_ip_sans:
-        raise InvalidArgument("IP addresses are not allowed by this role", field="ip_sans")
+    if requested.ips and not role.allow_ip_sans and not _is_allowed_loopback(role, requested.ips):
+        raise InvalidArgument("IP addresses are not allowed by this role: it needs allow_ip_sans=true", field="ip_sans")
     uris = [expand(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]
     _check_each("uri_sans", requested.uris, [pattern for pattern in uris if pattern is not None])
     _check_each(
@@ -216,6 +217,10 @@ def _matches_domain(role: Role, domains: Sequence[str], name: str, base: str, *,
     if bare and (name in domains or (not wild and base in domains)):
         return True
     return role.allow_subdomains and any(base.endswith(f".{domain}") or (wild and base == domain) for domain in domains)
+
+
+def _is_allowed_loopback(role: Role, addresses: Sequence[str]) -> bool:
+    return role.allows_loopback_ips and role.allow_localhost and all(map(is_loopback, addresses))
 
 
 def _check_each(field: str, requested: Iterable[str], allowed: Iterable[str]) -> None:

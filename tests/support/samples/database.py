@@ -23,6 +23,9 @@ class FakeDriver:
         if not target.url:
             raise InvalidArgument("there is no URL", field="connection_url")
 
+    def lacks_tls_mode(self, target: Target) -> bool:
+        return False
+
     def verifies_server(self, target: Target) -> bool:
         return bool(target.tls.ca)
 

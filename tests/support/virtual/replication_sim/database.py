@@ -25,6 +25,9 @@ class Database:
     def check(self, target: Target) -> None:
         """Accept every URL."""
 
+    def lacks_tls_mode(self, target: Target) -> bool:
+        return False
+
     def verifies_server(self, target: Target) -> bool:
         return True
 

@@ -77,11 +77,29 @@ def test_every_empty_setting_is_reported(value: Any, monkeypatch: pytest.MonkeyP
         (("listener", "tls_require_and_verify_client_cert"), ""),
         (("auto_auth", "sink", "wrap_ttl"), ""),
         (("auto_auth", "method", "config", "secret_id_response_wrapping_path"), ""),
-        (("template", "perms"), ""),
+        (("template", "sandbox_path"), ""),
         (("template", "function_denylist"), [""]),
     ],
 )
-def test_empty_setting_still_starts_the_agent(location: Location, value: Any) -> None:
-    settings = parse_files({"": json.dumps(replaced(CONFIG, location, value))})
+def test_empty_restriction_stops_the_agent(location: Location, value: Any) -> None:
+    (problem,) = parse_files({"": json.dumps(replaced(CONFIG, location, value))}).problems
+    assert f"{location[-1]} is empty" in problem
+
+
+@pytest.mark.parametrize(
+    "location",
+    [
+        ("listener", "tls_require_and_verify_client_certs"),
+        ("auto_auth", "sink", "wrapTTL"),
+        ("auto_auth", "method", "config", "secret_id_response_wraping_path"),
+    ],
+)
+def test_misspelled_restriction_stops_the_agent(location: Location) -> None:
+    (problem,) = parse_files({"": json.dumps(replaced(CONFIG, location, "1"))}).problems
+    assert "did you mean" in problem
+
+
+def test_another_empty_setting_still_starts_the_agent() -> None:
+    settings = parse_files({"": json.dumps(replaced(CONFIG, ("template", "user"), ""))})
     assert not settings.problems
     assert len(settings.warnings) == 1

@@ -1,4 +1,4 @@
-"""null in a patch: it clears merged metadata, and changes no other setting."""
+"""null in a patch: it clears merged metadata, and resets a setting to that of a new object."""
 
 from typing import Any
 
@@ -50,15 +50,19 @@ async def test_clearing_metadata_is_authorized_like_changing_it() -> None:
         ("secret/metadata/app", "max_versions", 3),
         ("pki/roles/r", "allowed_domains", ["example.com"]),
         ("secret/metadata/app", "cas_required", True),
-        ("pki/roles/r", "enforce_hostnames", True),
+        ("pki/roles/r", "enforce_hostnames", False),
+        ("pki/roles/r", "allow_any_name", True),
+        ("pki/roles/r", "key_usage", ["CertSign"]),
         ("pki/issuer/default", "ocsp_servers", ["http://ocsp.example.com"]),
     ],
 )
-async def test_null_in_a_patch_keeps_a_setting(path: str, name: str, value: Any) -> None:
+async def test_null_in_a_patch_resets_a_setting(path: str, name: str, value: Any) -> None:
     node = await pki()
+    await node.ask("update", path, METADATA if path.startswith("secret/") else {})
+    initial = (await node.ask("read", path))[name]
     await node.ask("update", path, {name: value})
     await node.ask("patch", path, {name: None})
-    assert (await node.ask("read", path))[name] == value
+    assert (await node.ask("read", path))[name] == initial != value
 
 
 @pytest.mark.both_modes

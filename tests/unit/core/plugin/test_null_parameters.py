@@ -1,4 +1,4 @@
-"""null in a write counts as omitted, except that Vault's API clears what restricts nothing."""
+"""null in a write never stands for a stored restriction. Vault's API clears what restricts nothing."""
 
 from contextlib import nullcontext
 from typing import Any
@@ -31,7 +31,6 @@ async def read_after_null(path: str, name: str, value: Any) -> Any:
 @pytest.mark.parametrize(
     ("path", "name", "value"),
     [
-        ("auth/approle/role/app", "token_policies", ["app"]),
         ("auth/token/roles/app", "orphan", True),
         ("identity/entity/name/ada", "metadata", {"team": "web"}),
         ("sys/mounts/secret/tune", "description", "Secrets of applications"),
@@ -56,8 +55,9 @@ async def test_null_clears_a_grant_or_a_description_on_vaults_api(
         ("identity/entity/name/ada", "disabled", True),
     ],
 )
-async def test_null_keeps_a_restriction(path: str, name: str, value: Any) -> None:
-    assert await read_after_null(path, name, value) == value
+async def test_null_is_rejected_for_a_restriction(path: str, name: str, value: Any) -> None:
+    with pytest.raises(InvalidArgument, match=f"{name} must not be null"):
+        await read_after_null(path, name, value)
 
 
 async def node_with(engine: Engine) -> CoreNode:
@@ -97,7 +97,8 @@ async def test_null_gives_a_pki_role_the_default_key_usages() -> None:
 async def test_null_keeps_the_statements_that_revoke_a_database_user() -> None:
     node, statements = await node_with(DatabaseEngine()), ["DROP USER '{{name}}'@'app'"]
     await write(node, "database/roles/app", {"db_name": "shop", "revocation_statements": statements})
-    await write(node, "database/roles/app", {"revocation_statements": None})
+    with pytest.raises(InvalidArgument, match="revocation_statements must not be null"):
+        await write(node, "database/roles/app", {"revocation_statements": None})
     assert (await node.ask("read", "database/roles/app"))["revocation_statements"] == statements
 
 
