@@ -9,6 +9,8 @@ const LITERAL = /^(true|false|null|0|-?[1-9]\d*|-?(0|[1-9]\d*)\.\d+([eE][-+]\d+)
 const KEYWORD = /^(True|TRUE|False|FALSE|Null|NULL|~)$/;
 /** A no-break space as indentation or as a separator, as in text that was copied from a web page. */
 const MISPLACED_SPACE = /(^ *-?|:)\xa0/m;
+/** A comment in place of a value that is more likely the value, as in `password: #abc123`. */
+const HASH_VALUE = /^[ \t]*#[^ \t\n]/;
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?$/;
 const [STRING_TAG, FLOAT_TAG] = ["tag:yaml.org,2002:str", "tag:yaml.org,2002:float"];
 
@@ -18,6 +20,7 @@ const IMPLICIT_KEY_MAX = 1000;
 
 const UNSUPPORTED = "anchors, aliases, merges and tags are not supported. Quote a value that begins with &, * or !";
 const NO_BREAK_SPACE = "a no-break space is used where YAML needs a space. Replace it, or quote the text";
+const COMMENT = 'quote a value that begins with "#". For an empty value, write ""';
 const INVALID = "invalid YAML. Use spaces instead of tabs, check the indentation, and quote values with punctuation";
 const SECOND_DOCUMENT = "a second YAML document begins. Import one at a time";
 
@@ -44,6 +47,7 @@ export function parseYaml(content: string): JsonObject {
       if (node.tag === FLOAT_TAG && !node.anchor && NUMBER.test(node.source)) return parseJson(node.source);
       const value = readText(node);
       if (node.type !== "PLAIN" || node.tag) return value;
+      if (!value && HASH_VALUE.test(text.slice(node.range[0]))) throw errorOf(node, COMMENT);
       if (KEYWORD.test(value)) return value === "~" ? null : parseJson(value.toLowerCase());
       return LITERAL.test(value) ? parseJson(value) : value;
     }
