@@ -21,6 +21,7 @@ from holdfast.auth.common.passwords import PasswordHash
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.roles import deprecated_fields
+from holdfast.common.passwords import password_candidates, without_final_newline
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -232,22 +233,29 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, password = _name(ctx), ctx.data["password"]
     user = await _USERS.load(view, name)
     bcrypt_hash = "" if user is None else user.bcrypt_hash
-    if bcrypt_hash:
-        right = await ctx.compute(bcrypt_hashes.matches, password, bcrypt_hash)
-    else:
-        right = await ctx.compute(passwords.matches, password, passwords.UNKNOWN if user is None else user.password)
+    candidates = password_candidates(password)
+    matched = await ctx.compute(_find_match, candidates, bcrypt_hash, user.password if user else passwords.UNKNOWN)
     try:
-        if user is None or not right:
+        if user is None or not matched:
             raise LoginRejected("the user does not exist" if user is None else "the password is wrong")
         check_network(ctx, user.params)
     except LoginRejected:
         if costs := [int(folder.removesuffix("/")) for folder in await view.list("bcrypt")]:
-            await ctx.compute(_pad_rejection, password, bcrypt_hash, max(costs))
+            for candidate in candidates:
+                await ctx.compute(_pad_rejection, candidate, bcrypt_hash, max(costs))
         raise
     if bcrypt_hash or not user.password.current:
-        _USERS.put(view, name, await _with_new_password(ctx, view, user))
+        _USERS.put(view, name, await _with_new_password(ctx, view, user, matched))
     login = _login_of(user, name)
     return msgspec.structs.replace(login, alias_metadata={}) if ctx.vault_mode else login
+
+
+def _find_match(candidates: Sequence[str], bcrypt_hash: str, hashed: PasswordHash) -> str:
+    """Return the first candidate that is the user's password, or "". An imported hash takes precedence."""
+    for candidate in candidates:
+        if bcrypt_hashes.matches(candidate, bcrypt_hash) if bcrypt_hash else passwords.matches(candidate, hashed):
+            return candidate
+    return ""
 
 
 def _pad_rejection(password: str, checked_bcrypt_hash: str, highest_cost: int) -> None:
@@ -257,10 +265,10 @@ def _pad_rejection(password: str, checked_bcrypt_hash: str, highest_cost: int) -
     bcrypt_hashes.pad_to_cost(highest_cost, bcrypt_hashes.cost_of(checked_bcrypt_hash) if checked_bcrypt_hash else 0)
 
 
-async def _with_new_password(ctx: HandlerContext, view: StorageView, user: _User) -> _User:
-    """Return the user with an Argon2id hash of the request's password, which replaces any imported hash."""
+async def _with_new_password(ctx: HandlerContext, view: StorageView, user: _User, password: str) -> _User:
+    """Return the user with an Argon2id hash of a password, which replaces any imported hash."""
     await _USERS.delete_dependents(ctx, view, user)
-    hashed = await ctx.compute(passwords.make, ctx.data["password"], ctx.random_bytes(passwords.SALT_BYTES))
+    hashed = await ctx.compute(passwords.make, password, ctx.random_bytes(passwords.SALT_BYTES))
     return msgspec.structs.replace(user, password=hashed, bcrypt_hash="")
 
 
@@ -270,7 +278,9 @@ async def _with_credentials(ctx: HandlerContext, view: StorageView, user: _User)
         return user
     user = msgspec.structs.replace(user, has_imported_password=False)
     if not ctx.data["password_hash"]:
-        return await _with_new_password(ctx, view, user)
+        if not (password := without_final_newline(ctx.data["password"])):
+            raise InvalidArgument("password is only a line break: check for an unset variable", field="password")
+        return await _with_new_password(ctx, view, user, password)
     if ctx.data["password"]:
         raise InvalidArgument(
             '"password" and "password_hash" cannot be supplied together: send only one', field="password_hash"
@@ -296,6 +306,6 @@ def _bcrypt_index_path(name: str, user: _User) -> str:
 
 
 def _advice(password: str) -> tuple[str, ...]:
-    if password and len(password) < PASSWORD_CHARS_ADVISED:
+    if password and len(without_final_newline(password)) < PASSWORD_CHARS_ADVISED:
         return (f"the password has fewer than {PASSWORD_CHARS_ADVISED} characters: a longer one is harder to guess",)
     return ()
