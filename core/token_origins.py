@@ -14,6 +14,10 @@ class LoginAlias(msgspec.Struct, frozen=True, array_like=True):
     metadata: dict[str, str] | None = None
     """None in the login's own token, if that token's metadata is the same."""
 
+    def __hash__(self) -> int:
+        """Let a `Requester` be a cache key."""
+        return hash((self.accessor, frozenset((self.metadata or {}).items())))
+
     def __repr__(self) -> str:
         return "<LoginAlias>"
 

@@ -113,7 +113,7 @@ _WHOLE_MESSAGES = frozenset({"lease not found", _NO_SSH_CA})
 """The phrases that are sent without an explanation, because Vault Secrets Operator or Terraform compares them whole."""
 
 _NO_OP_SUCCESSES: Sequence[tuple[type[HoldfastError], Container[str], Routes]] = (
-    (NotFound, WITH_BODY, Routes("auth/token: revoke revoke-accessor", "auth/approle: role/{role}/secret-id/lookup")),
+    (NotFound, WITH_BODY, Routes("auth/approle: role/{role}/secret-id/lookup")),
     (NotFound, ("DELETE",), _AUDIT_DEVICE),
     (FailedPrecondition, ("DELETE",), Routes("sys: generate-root/attempt generate-root-token/attempt")),
 )

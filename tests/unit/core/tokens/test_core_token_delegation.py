@@ -23,7 +23,7 @@ POLICIES = {
     "sudo": 'path "auth/token/create*" { capabilities = ["update", "sudo"] }',
     "denial": 'path "secret/data/prod/*" { capabilities = ["deny"] }',
     "narrower": 'path "secret/data/prod/*" { capabilities = ["list"] }',
-    "condition": 'path "secret/data/prod/*" {\n capabilities = ["read"]\n allowed_cidrs = ["192.0.2.0/24"]\n}',
+    "condition": 'path "secret/data/prod/*" {\n capabilities = ["read"]\n bound_cidrs = ["192.0.2.0/24"]\n}',
     "exception": 'path "secret/data/prod/status" { capabilities = ["read"] }',
     "harmless": 'path "other/*" { capabilities = ["read"] }',
 }
@@ -31,7 +31,6 @@ POLICIES = {
 
 async def start_node() -> CoreNode:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
     for name in SECRETS:
         await node.ask("update", f"secret/data/{name}", {"data": {"key": "value"}})
     for name, text in POLICIES.items():

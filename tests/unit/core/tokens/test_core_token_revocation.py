@@ -1,5 +1,7 @@
 """A revocation finds its token however the caller holds it, and says so if it finds nothing."""
 
+import json
+
 import pytest
 from support.node.core_node import CoreNode, RecordingAuditDevice
 
@@ -58,7 +60,7 @@ async def test_hash_from_an_audit_entry_revokes_its_token_under_the_rules_for_it
 
     async def revoke_from_audit_entry(token: str) -> None:
         await node.ask("read", f"{namespace}auth/token/lookup-self", token=token)
-        hashed = device.entries[-1].auth["accessor"]
+        hashed = json.loads(bytes(device.entries[-1].caller.json))["accessor"]
         assert hashed.startswith("hmac-sha256:")
         await node.ask("update", "auth/token/revoke-accessor", {"accessor": hashed}, token=auditor)
 
