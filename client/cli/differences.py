@@ -112,7 +112,7 @@ class Difference(enum.Enum):
         "sends only the given parameters. `-orphan` uses `auth/token/create-orphan`",
     )
     WRAPPED_LOGIN = Behaviors(
-        "`login -wrap-ttl`", "prints a wrapping token with `-token-only` or `-no-store`", "ignores the flag"
+        "`login -wrap-ttl`", "prints a wrapping token with `-token-only` or `-no-store`", "rejects the flag"
     )
     EMPTY_VALUES = Behaviors(
         "empty values",

@@ -114,6 +114,10 @@ def log_in(
         return
     from holdfast.client.calls.auth import token_of
 
+    if app.settings.get("wrap_ttl_s"):
+        raise LocalError(
+            "login does not wrap its token: use `holdfast write -wrap-ttl=TTL auth/METHOD/login`.", field="-wrap-ttl"
+        )
     if method == "token":
         _check_token(app, arguments, no_store=no_store, no_print=no_print, token_only=token_only)
         return

@@ -542,6 +542,11 @@ def test_login_verifies_token_and_stores_it_with_owner_only_permissions(
     assert "Warning" in command("login", TOKEN, terminal=True).err
 
 
+def test_login_prints_no_token_that_was_to_be_wrapped(command: Holdfast) -> None:
+    done = command("login", "-wrap-ttl=5m", "-token-only", "-", stdin=TOKEN)
+    assert (done.code, done.out, "does not wrap" in done.err) == (1, "", True)
+
+
 def test_server_command_execs_daemon_or_reports_it_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     class Replaced(Exception):
         pass
