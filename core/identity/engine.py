@@ -135,7 +135,7 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
             entity = await store.entity_of_alias(accessor, value)
     if entity is None:
         other = await store.entity_named(value, any_case=True) if by == "name" else None
-        return await warn_of_other_case(ctx, other, effects.READ_ENTITY, "was not returned")
+        return await warn_of_other_case(ctx, other, effects.READ_ENTITY)
     await effects.authorize(ctx, effects.READ_ENTITY, entity)
     return Response(data=await entities.to_response(ctx, entity, store, await alias_mounts(ctx, view)))
 
@@ -154,7 +154,7 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
             group = await store.group_of_alias(accessor, value)
     if group is None:
         other = await store.group_named(value, any_case=True) if by == "name" else None
-        return await warn_of_other_case(ctx, other, effects.READ_GROUP, "was not returned")
+        return await warn_of_other_case(ctx, other, effects.READ_GROUP)
     await effects.authorize(ctx, effects.READ_GROUP, group)
     return await groups.to_response(ctx, group, store, await alias_mounts(ctx, view))
 

@@ -9,7 +9,7 @@ from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, delete_site_records, directory
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.external_groups import memberships_of
-from holdfast.core.identity.letter_case import warn_of_other_case
+from holdfast.core.identity.letter_case import reject_other_case
 from holdfast.core.identity.merge import merge
 from holdfast.core.identity.names import readable_name
 from holdfast.core.identity.records import MERGED_MAX, Entity, with_former_names
@@ -204,7 +204,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await entities.entity(ctx.fields["id"]) if "id" in ctx.fields else await _find(ctx, entities)
     if entity is None:
         other = await entities.entity_named(ctx.fields.get("name", ""), any_case=True)
-        return await warn_of_other_case(ctx, other, effects.DELETE_ENTITY, "remains")
+        return await reject_other_case(ctx, other, effects.DELETE_ENTITY)
     await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
     entities.drop_entity(entity)
     await delete_site_records(ctx, view, entity.aliases)

@@ -9,7 +9,7 @@ from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount, drop_later
 from holdfast.core.identity.directory import GROUP_ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.external_groups import with_alias
-from holdfast.core.identity.letter_case import warn_of_other_case
+from holdfast.core.identity.letter_case import reject_other_case
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
 from holdfast.core.mounts.table import MountTable
@@ -243,7 +243,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     group = await _find(ctx, groups)
     if group is None:
         other = await groups.group_named(ctx.fields.get("name", ""), any_case=True)
-        return await warn_of_other_case(ctx, other, effects.DELETE_GROUP, "remains")
+        return await reject_other_case(ctx, other, effects.DELETE_GROUP)
     await effects.authorize(ctx, effects.DELETE_GROUP, group)
     await leave_all(groups, group)
     await groups.drop_group(group)
