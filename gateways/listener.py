@@ -47,6 +47,13 @@ async def _announce_vault_mode(send: Send, event: Event) -> None:
     await send(event)
 
 
+async def _redirect_to_one_slash(scope: Scope, send: Send) -> None:
+    location = scope["raw_path"].partition(b"?")[0][1:] + (b"?" + query if (query := scope["query_string"]) else b"")
+    headers = [(b"location", location), (b"content-length", b"0")]
+    await send({"type": "http.response.start", "status": 307, "headers": headers})
+    await send({"type": "http.response.body", "body": b""})
+
+
 class Gateways:
     """Dispatches each request to the gateway of its protocol.
 
@@ -120,6 +127,9 @@ class Gateways:
             # A security policy that was written for the UI would block the login page's inline script.
             custom = {} if self._ui.is_login_page(scope["path"]) else settings.ui_headers
             await self._ui(scope, receive, with_custom_headers(send, custom))
+            return
+        if scope["raw_path"].startswith(b"//v1/"):  # the client's address has a final slash
+            await _redirect_to_one_slash(scope, send)
             return
         await send_error(send, 404, "nothing is served here: Vault's API is below /v1/")
 

@@ -220,7 +220,7 @@ def test_vault_command_keeps_the_usual_spellings(site: Site) -> None:
     for namespace in ("", "admin/"):
         environment = site.environment | {"VAULT_NAMESPACE": namespace}
         for line in (
-            "secrets enable -path=kv/ kv-v2",
+            "secrets enable -path=kv/ -version=2 kv",
             "kv put kv/app/db a=1",
             "kv list kv/app/",
             "secrets disable kv/",

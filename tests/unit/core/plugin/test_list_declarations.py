@@ -17,6 +17,7 @@ from holdfast.common.blank_lists import is_blank_list
 from holdfast.core.plugin import Field, IfEmpty, Texts
 from holdfast.core.plugin.fields import BLANK
 from holdfast.core.plugin.forms import Networks, Policies
+from holdfast.core.tokens.creation import CREATE_FIELDS
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.plugins import load
 
@@ -112,7 +113,8 @@ async def test_a_blank_list_becomes_empty_only_where_that_is_declared_to_grant_n
 
 async def test_an_empty_value_still_clears_every_list() -> None:
     lists = [(name, field) for name, field in await built_in_lists() if isinstance(field, Texts)]
-    assert not [(name, value) for name, field in lists for value in ("", []) if not is_emptied(field, value)]
+    kept = {(type(field), repr(value)) for _, field in lists for value in ("", []) if not is_emptied(field, value)}
+    assert kept == {(type(CREATE_FIELDS["policies"]), "''")}, "only a new token, which would inherit policies"
 
 
 @pytest.mark.parametrize("kind", [Texts, Policies, Networks])
