@@ -53,7 +53,11 @@ OBJECTS: dict[str, dict[str, Any]] = {
 }
 """Written in order. For each change, there is an affected object and a similar one that is not."""
 
-AFFECTED_WITHOUT_VAULT_MODE = {
+AFFECTED_IN_BOTH_MODES = {
+    "doubtful requests": ["final_slash: 2 since this node started"],
+    "strict requests": ["sys/config/strict-requests: off"],
+}
+AFFECTED_WITHOUT_VAULT_MODE = AFFECTED_IN_BOTH_MODES | {
     "Vault's API": ["sys/config/vault-mode: off"],
     "audit format": ["sys/audit/log/"],
     "default TTL": [f"team/sql/: {2000 * 3600} s becomes {SYSTEM_TTL_S} s"],
@@ -62,7 +66,7 @@ AFFECTED_WITHOUT_VAULT_MODE = {
     "PKI backdating": ["team/pki/roles/exact"],
     "KV version 1": ["team/v1/"],
 }
-AFFECTED_IN_VAULT_MODE = {
+AFFECTED_IN_VAULT_MODE = AFFECTED_IN_BOTH_MODES | {
     "token TTL": [f"max_lease_ttl in node.yaml: {SYSTEM_TTL_S} s"],
     "lease renewal": ["team/sql/roles/withdrawn: not in the allowed_roles of db"],
 }
@@ -123,6 +127,8 @@ def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None
         previous.set_vault_mode(enabled=False)
         for path, data in OBJECTS.items():
             client.logical.write(path, data)
+        for path in ("auth/token/create/", "auth/token/create/", "sys/leases/revoke-prefix/auth/unused/"):
+            client.logical.write(path, {"policies": ["default"]} if "create" in path else {})
         client.logical.write("sys/audit/log", {"type": "file", "options": {"file_path": str(log)}})
 
         # The check covers all namespaces, whichever is selected, and changes nothing.
