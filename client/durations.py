@@ -8,7 +8,7 @@ from holdfast.common.durations import UNIT_S, parse_seconds
 
 
 def parse_duration(text: str, *, field: str) -> timedelta:
-    """Parse a duration. A number without a unit means seconds.
+    """Parse a duration. A number without a unit means seconds. A positive duration is at least a microsecond.
 
     Raises LocalError, naming `field`, for an invalid or negative duration.
     """
@@ -16,7 +16,7 @@ def parse_duration(text: str, *, field: str) -> timedelta:
     if parsed is None:
         raise LocalError(f"{field}: {text!r} is not a duration; use a value such as 30s, 1h30m or 500ms.", field=field)
     try:
-        return timedelta(seconds=float(parsed))
+        return max(timedelta(seconds=float(parsed)), timedelta.resolution) if parsed else timedelta(0)
     except OverflowError:
         raise LocalError(f"{field}: {text!r} is too long a duration.", field=field) from None
 

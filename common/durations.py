@@ -17,6 +17,11 @@ _NUMBER = r"[0-9]{1,12}(?:\.[0-9]{1,9})?"
 _PART = re.compile(rf"({_NUMBER})({'|'.join(UNIT_S)})")
 _WHOLE = re.compile(rf"(?:{_PART.pattern})+")
 
+NEEDS_UNIT = "needs a unit, as in 30d or 12h: a plain number counts seconds, so data would be deleted early"
+"""The end of the error for a retention that `lacks_unit`."""
+
+_BARE_RETENTION_S_MIN = 3600
+
 _CHARS_MAX = 256
 """The maximum length of a duration string: enough for every unit once, each with the longest number."""
 
@@ -30,6 +35,16 @@ def parse_seconds(text: str, *, bare: bool = True) -> Decimal | None:
     if len(text) > _CHARS_MAX or not _WHOLE.fullmatch(text):
         return None
     return sum((Decimal(number) * UNIT_S[unit] for number, unit in _PART.findall(text)), Decimal(0))
+
+
+def whole_seconds(duration_s: Decimal | float) -> int:
+    """Drop the fraction of a duration. A positive one stays positive, because 0 means the default, or no limit."""
+    return 1 if 0 < duration_s < 1 else int(duration_s)
+
+
+def lacks_unit(value: object) -> bool:
+    """Return whether a retention is a number so small that it probably counts days or hours, instead of seconds."""
+    return re.fullmatch(_NUMBER, str(value)) is not None and 0 < Decimal(str(value)) < _BARE_RETENTION_S_MIN
 
 
 def seconds(value: str | float) -> float:

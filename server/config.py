@@ -14,7 +14,7 @@ from holdfast.cluster.hsm.messages import HsmSettings
 from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.seal.providers.credentials import Credentials
-from holdfast.common.durations import seconds
+from holdfast.common.durations import seconds, whole_seconds
 from holdfast.common.proxy import Proxy, from_environment
 from holdfast.common.references import resolve
 from holdfast.core.plugin.helpers.sizes import size
@@ -453,7 +453,7 @@ def shutdown_delay_s(config: NodeConfig) -> float:
 
 def default_ttl_s(config: NodeConfig) -> int:
     """Return `default_lease_ttl` in seconds, or 0 if it is not set. Raises ValueError if it is not a duration."""
-    return int(seconds(config.default_lease_ttl))
+    return whole_seconds(seconds(config.default_lease_ttl))
 
 
 def election_timeout_limit_s(seal: SealSettings) -> float:

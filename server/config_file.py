@@ -269,6 +269,11 @@ def _fill_from_environment(document: dict[str, Any]) -> None:
             section.setdefault(key, value)
 
 
+_NUMBER_TAGS = ("tag:yaml.org,2002:int", "tag:yaml.org,2002:float")
+_OCTAL_OR_BASE_60 = re.compile(r"[-+]?0[0-9_]+|.*:.*")
+"""YAML 1.1 reads 010 as 8, and 23:00 as 1380. Here they are text, which a setting that needs a number rejects."""
+
+
 class _StrictLoader(BoundedLoader):
     """A safe YAML loader that rejects duplicate keys in a mapping. A key may replace one that `<<` merges in."""
 
@@ -285,6 +290,11 @@ class _StrictLoader(BoundedLoader):
 
     def construct_document(self, node: yaml.Node) -> Any:
         return super().construct_document(keep_text(node))
+
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:  # noqa: FBT001
+        if node.tag in _NUMBER_TAGS and isinstance(node.value, str) and _OCTAL_OR_BASE_60.fullmatch(node.value):
+            return node.value
+        return super().construct_object(node, deep=deep)
 
 
 def _yaml_problem(error: yaml.YAMLError) -> str:

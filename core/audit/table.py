@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from holdfast.common.durations import NEEDS_UNIT, lacks_unit
 from holdfast.common.spelling import find_intended, mentions_tls
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.hashing import AUDIT_PREFIX
@@ -125,6 +126,8 @@ def new_device(
         intended = find_intended(min(unknown), known)
         advice = f"did you mean {intended}?" if intended else f"it accepts: {', '.join(accepted)}"
         raise InvalidArgument(f"the device has no such option; {advice}", field="options")
+    if not is_import and lacks_unit(options.get("rotate_duration")) and options.get("rotate_max_files", "").strip("0"):
+        raise InvalidArgument(f"with rotate_max_files, rotate_duration {NEEDS_UNIT}", field="rotate_duration")
     switches = {name: _read_switch(options, name) for name in _SWITCHES}
     for name, value in _ONLY_VALUES.items():
         if switches[name] if name in switches else (options.get(name) or value).lower() != value:

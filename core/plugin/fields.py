@@ -16,7 +16,7 @@ from enum import Enum, auto
 from typing import Any, ClassVar, NamedTuple
 
 from holdfast.common.blank_lists import is_blank_list
-from holdfast.common.durations import parse_seconds
+from holdfast.common.durations import NEEDS_UNIT, lacks_unit, parse_seconds, whole_seconds
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE
 from holdfast.core.plugin.internal.labels import label_of
@@ -218,7 +218,7 @@ class Boolean(Field):
 class Duration(Field):
     """A number of seconds, or a Go duration such as "3h25m19s" (also "30d"); None if omitted. "" is 0.
 
-    maximum: in seconds. exact: keep fractions of a second instead of truncating them.
+    maximum: in seconds. exact: keep fractions of a second. Otherwise they are dropped, but 500ms is one second.
     """
 
     maximum: int = DURATION_S_MAX
@@ -233,7 +233,7 @@ class Duration(Field):
         if value == "":
             seconds = 0
         elif isinstance(value, str) and (given := parse_seconds(value, bare=False)) is not None:
-            seconds = float(given) if self.exact else int(given)
+            seconds = float(given) if self.exact else whole_seconds(given)
         elif (isinstance(value, int) and not isinstance(value, bool)) or (
             isinstance(value, str) and _DECIMAL.fullmatch(value)
         ):
@@ -246,6 +246,26 @@ class Duration(Field):
 
     def schema(self) -> dict[str, Any]:
         return {"type": ["string", "integer"], "examples": ["1h30m", 5400]}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Retention(Duration):
+    """A duration after which data is deleted. It rejects `30`, meant as days, and `30ms`, meant as minutes.
+
+    takes_integers: accept any JSON integer as seconds, because Vault's clients cannot send a unit.
+    """
+
+    takes_integers: bool = False
+
+    def read(self, value: Any, name: str) -> Any:
+        seconds = super().read(value, name)
+        if lacks_unit(value) and not (self.takes_integers and isinstance(value, int)):
+            raise InvalidArgument(f"{name} {NEEDS_UNIT}", field=name)
+        if isinstance(value, str) and 0 < (parse_seconds(value) or 0) < 1:
+            raise InvalidArgument(
+                f"{name} must be at least one second: m means minutes, and ms milliseconds", field=name
+            )
+        return seconds
 
 
 class IfEmpty(Enum):

@@ -30,6 +30,7 @@ from holdfast.engines.kv.records import (
     read_version,
     store,
     version_data_key,
+    with_own_limit,
 )
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MountSettings, Secret
@@ -53,7 +54,7 @@ async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is not None and (name := ctx.data["version_id"]) and (number := secret.number_of(name)) is not None:
         return await _handle_repeated_write(ctx, view, secret, number, content)
     check_options(ctx.data, secret, required=mount.cas_required)
-    changes = settings(ctx.data["settings"]) if ctx.data["settings"] else {}
+    changes = await with_own_limit(settings(ctx.data["settings"]), view) if ctx.data["settings"] else {}
     await authorize_metadata_changes(ctx, secret, _METADATA_ADVICE)
     before = secret
     secret = secret or new_secret(ctx)

@@ -74,6 +74,7 @@ def secret_details(secret: Secret) -> dict[str, Any]:
         "current_version": secret.current,
         "stages": _stages(secret),
         "max_versions": secret.max_versions,
+        **({"overrides_max_versions": True} if secret.overrides_max_versions else {}),
         "cas_required": secret.cas_required,
         "delete_version_after": go_duration(secret.delete_version_after_s),
     }

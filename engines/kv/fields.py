@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from typing import Any, ClassVar
 
 from holdfast.common.json_codec import DATA_BYTES_MAX
-from holdfast.core.plugin import Base64, Boolean, Duration, Field, IfEmpty, Integer, Integers, Object, Text, Texts
-from holdfast.core.plugin.fields import NullMap
+from holdfast.core.plugin import Base64, Boolean, Field, IfEmpty, Integer, Integers, Object, Text, Texts
+from holdfast.core.plugin.fields import NullMap, Retention
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT
 from holdfast.core.plugin.helpers.merge_patch import MergedMap, merge_map
@@ -91,7 +91,7 @@ READ: Mapping[str, Field] = {
 DETAILED: Mapping[str, Field] = {"details": DETAILS}
 
 DELETION: Mapping[str, Field] = {
-    "recovery_window": Duration(
+    "recovery_window": Retention(
         "How long the deleted secret can be recovered. Defaults to the mount's recovery_window."
     ),
     "recoverable": Boolean(
@@ -127,8 +127,8 @@ SETTINGS: Mapping[str, Field] = {
         "The number of versions to retain. 0 selects the default of 10.", maximum=_MAX_VERSIONS_MAX
     ),
     "cas_required": Boolean("Require options.cas (check-and-set) on every write."),
-    "delete_version_after": Duration(
-        'The time after which a new version is deleted, such as "720h". "0s" means never.'
+    "delete_version_after": Retention(
+        'The time after which a new version is deleted, such as "720h". "0s" means never.', takes_integers=True
     ),
     "custom_metadata": CUSTOM_METADATA,
     "description": Text("A human-readable description of the secret.", default=None, bytes_max=8192),
@@ -281,8 +281,10 @@ MOUNT_SETTINGS: Mapping[str, Field] = {
         "The default number of versions to retain for each secret. 0 means 10.", maximum=_MAX_VERSIONS_MAX
     ),
     "cas_required": Boolean("Require options.cas (check-and-set) on every write to any secret."),
-    "delete_version_after": Duration('The default time after which a new version is deleted. "0s" means never.'),
-    "recovery_window": Duration('How long a deleted secret can be recovered. "0s" disables recovery.'),
+    "delete_version_after": Retention(
+        'The default time after which a new version is deleted. "0s" means never.', takes_integers=True
+    ),
+    "recovery_window": Retention('How long a deleted secret can be recovered. "0s" disables recovery.'),
     "purge_protection": Boolean(
         "Forbid permanent removal during the recovery window. Cannot be disabled once enabled."
     ),

@@ -23,6 +23,7 @@ from holdfast.engines.kv.records import (
     not_found,
     read_settings,
     store,
+    with_own_limit,
 )
 from holdfast.engines.kv.resource_policy import denies, load_policy, stored_statements
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
@@ -74,7 +75,7 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     secret = before or new_secret(ctx)
     warnings: tuple[str, ...] = ()
     if changes or before is None:
-        secret = secret.with_settings(**changes)
+        secret = secret.with_settings(**await with_own_limit(changes, view))
         if "key" in changes:
             secret, warnings = await reencrypt_staged(ctx, view, secret)
         await store(ctx, view, before, secret)
@@ -92,7 +93,7 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     await authorize_metadata_changes(ctx, secret, _PATCH_ADVICE)
     warnings: tuple[str, ...] = ()
     if any(change is not None for change in changes.values()):
-        changed = secret.with_settings(**changes)
+        changed = secret.with_settings(**await with_own_limit(changes, view))
         if changed.key != secret.key:  # only then was the caller authorized to change the key
             changed, warnings = await reencrypt_staged(ctx, view, changed)
         elif "key" in changes:

@@ -22,7 +22,7 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.kv_paths import missing_secret
-from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
+from holdfast.core.plugin import MALFORMED, FeatureLevel, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
 from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS, OTHER_VERSIONS_MAX
@@ -199,6 +199,13 @@ async def read_settings(view: StorageView, *, vault_mode: bool = False) -> Mount
     """Return the mount's configuration. Raise BadRecord if it is malformed. vault_mode: needed to add versions."""
     settings = await view.parsed(CONFIG, decode_settings)
     return _for_vault_mode(settings) if vault_mode else settings
+
+
+async def with_own_limit(changes: dict[str, Any], view: StorageView) -> dict[str, Any]:
+    """Return the arguments of `Secret.with_settings`, with which a new `max_versions` applies in both modes."""
+    if changes.get("max_versions") and await view.feature_level() >= FeatureLevel.V0_10:
+        return changes | {"overrides_max_versions": True}
+    return changes
 
 
 def decode_settings(record: bytes | None) -> MountSettings:

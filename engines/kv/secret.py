@@ -42,9 +42,9 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
     azure_vault: bool = False
     format: int = _FORMAT
 
-    def versions_for(self, own: int) -> int:
-        """Return the max_versions that applies to a secret with its own setting."""
-        return own or self.max_versions
+    def versions_for(self, secret: Secret) -> int:
+        """Return the max_versions that applies to a secret."""
+        return secret.max_versions or self.max_versions
 
     def lifetime_s_for(self, own_s: int) -> int:
         """Return the delete_version_after that applies to a secret with its own setting."""
@@ -65,8 +65,10 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
 class VaultMountSettings(MountSettings, frozen=True, kw_only=True):
     """A mount's settings in Vault mode, where they also bound a secret's own."""
 
-    def versions_for(self, own: int) -> int:
-        return max(own, self.max_versions)
+    def versions_for(self, secret: Secret) -> int:
+        if secret.overrides_max_versions:
+            return super().versions_for(secret)
+        return max(secret.max_versions, self.max_versions)
 
     def lifetime_s_for(self, own_s: int) -> int:
         return min(own_s, self.delete_version_after_s) or own_s or self.delete_version_after_s
@@ -106,6 +108,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     attribution: who changed the secret (`attribution.py`). It is only displayed.
     moves: oldest first (`timeline.py`).
     moves_since: from when `moves` is complete, unless it always was.
+    overrides_max_versions: `max_versions` applies in Vault mode too. Vault and 0.9.0 let a higher one of the mount win.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
     """
 
@@ -134,6 +137,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     attribution: bytes | msgspec.UnsetType = msgspec.UNSET
     moves: tuple[Move, ...] | msgspec.UnsetType = msgspec.UNSET
     moves_since: datetime | msgspec.UnsetType = msgspec.UNSET
+    overrides_max_versions: bool | msgspec.UnsetType = msgspec.UNSET
     deleted: datetime | None = None
     purged: datetime | None = None
     format: int = _FORMAT
@@ -213,7 +217,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         self, number: int, version: Version, mount: MountSettings, labels: Iterable[str] = (CURRENT,)
     ) -> tuple[Secret, list[int]]:
         """Add a version as `with_new_version` does. `number` must be the next number, unless there are no versions."""
-        retained = min(mount.versions_for(self.max_versions) or MAX_VERSIONS_DEFAULT, MAX_VERSIONS_LIMIT)
+        retained = min(mount.versions_for(self) or MAX_VERSIONS_DEFAULT, MAX_VERSIONS_LIMIT)
         oldest = number - retained + 1 if number - self.oldest >= retained else self.oldest
         versions = {**self.versions, number: version}
         labelled: dict[str, int] = {}
@@ -324,6 +328,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         self,
         *,
         max_versions: int | None = None,
+        overrides_max_versions: bool = False,
         cas_required: bool | None = None,
         delete_version_after_s: int | None = None,
         custom_metadata: Mapping[str, str] | None = None,
@@ -346,6 +351,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
             replica_key_ids=key_ids or msgspec.UNSET,
             had_tags=True if self.custom_metadata and custom_metadata == {} else self.had_tags,
             max_versions=self.max_versions if max_versions is None else max_versions,
+            overrides_max_versions=overrides_max_versions or self.overrides_max_versions,
             cas_required=self.cas_required if cas_required is None else cas_required,
             delete_version_after_s=(
                 self.delete_version_after_s if delete_version_after_s is None else delete_version_after_s

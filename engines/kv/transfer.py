@@ -44,6 +44,7 @@ from holdfast.engines.kv.records import (
     read_settings,
     remove_overdue,
     version_data_key,
+    with_own_limit,
 )
 from holdfast.engines.kv.resource_policy import load_policy
 from holdfast.engines.kv.rotation.rotators import PASSWORD, find_rotator
@@ -320,10 +321,11 @@ class _Transfer:
         """Return the secret with the restrictions that it inherits from the source mount, but not from the other."""
         old = await read_settings(self._source.view, vault_mode=self._ctx.vault_mode)
         new = await read_settings(self._destination.view, vault_mode=self._ctx.vault_mode)
-        versions = secret.max_versions
+        versions = _inherited(secret.max_versions, _max_versions(old, secret), _max_versions(new, secret))
+        limit = {} if versions == secret.max_versions else {"max_versions": versions}
         lifetime_s = secret.delete_version_after_s
         return secret.with_settings(
-            max_versions=_inherited(versions, _max_versions(old, versions), _max_versions(new, versions)),
+            **await with_own_limit(limit, self._destination.view),
             cas_required=secret.cas_required or (old.cas_required and not new.cas_required),
             delete_version_after_s=_inherited(
                 lifetime_s, old.lifetime_s_for(lifetime_s), new.lifetime_s_for(lifetime_s)
@@ -396,8 +398,8 @@ class _Transfer:
         return notes
 
 
-def _max_versions(settings: MountSettings, own: int) -> int:
-    return MAX_VERSIONS_LIMIT if settings.azure_vault else settings.versions_for(own) or MAX_VERSIONS_DEFAULT
+def _max_versions(settings: MountSettings, secret: Secret) -> int:
+    return MAX_VERSIONS_LIMIT if settings.azure_vault else settings.versions_for(secret) or MAX_VERSIONS_DEFAULT
 
 
 def _inherited(own: int, at_source: int, at_destination: int) -> int:

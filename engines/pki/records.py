@@ -15,6 +15,7 @@ cluster-urls           in local storage: a secondary's own config/cluster (`clus
 tidy                   the latest tidy operation (`TidyOperation`)
 """
 
+from dataclasses import dataclass
 from typing import Annotated, Any
 
 import msgspec
@@ -22,6 +23,7 @@ import msgspec
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.fields import Retention
 from holdfast.core.plugin.helpers.crypto.managed_keys import ManagedKey
 from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
@@ -93,11 +95,14 @@ class _GoDuration(Duration):
         if seconds >= 1 or not seconds:
             whole, fraction = divmod(round(seconds * 1000), 1000)
             return go_duration(whole).removesuffix("s") + f".{fraction:03}".rstrip("0").rstrip(".") + "s"
-        return f"{seconds * 1000:g}ms"
+        return f"{seconds * 1000:f}".rstrip("0").rstrip(".") + "ms"
 
 
-class _SafetyBuffer(Duration):
+@dataclass(frozen=True, kw_only=True)
+class _SafetyBuffer(Retention):
     """A delay before a removal. "" is rejected, because reading it as 0 would remove everything at its expiry."""
+
+    takes_integers: bool = True
 
     def read(self, value: Any, name: str) -> Any:
         if value == "":

@@ -1,12 +1,13 @@
 """The `snapshots` section of node.yaml, which configures scheduled snapshots."""
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit
 
 import msgspec
 
-from holdfast.common.durations import seconds
+from holdfast.common.durations import NEEDS_UNIT, lacks_unit, parse_seconds, seconds
 
 INTERVAL_S_MIN, INTERVAL_S_MAX = 10.0, 366 * 86400.0
 KEEP_MAX = 100_000
@@ -75,6 +76,30 @@ def resolve_paths(settings: SnapshotSettings | None, folder: Path) -> SnapshotSe
     return msgspec.structs.replace(settings, target=target, s3=s3)
 
 
+def _check_times(settings: SnapshotSettings) -> Iterator[tuple[str, str]]:
+    """Yield the problems of `interval` and `keep_for`. If either is too short, older snapshots are lost."""
+    interval_s = 0.0
+    try:
+        interval_s = settings.interval_s
+        if lacks_unit(settings.interval):
+            yield "snapshots.interval", NEEDS_UNIT
+        elif not INTERVAL_S_MIN <= interval_s <= INTERVAL_S_MAX:
+            yield "snapshots.interval", "must be from 10s to 366d"
+    except ValueError as error:
+        yield "snapshots.interval", str(error)
+    try:
+        if (keep_for_s := settings.keep_for_s) is None:
+            return
+        if keep_for_s <= 0:
+            yield "snapshots.keep_for", "must be greater than zero; omit it to retain snapshots indefinitely"
+        elif parse_seconds(str(settings.keep_for), bare=False) is None:
+            yield "snapshots.keep_for", NEEDS_UNIT
+        elif keep_for_s < interval_s:
+            yield "snapshots.keep_for", "is shorter than interval, so each snapshot would delete all earlier ones"
+    except ValueError as error:
+        yield "snapshots.keep_for", str(error)
+
+
 def problems(settings: SnapshotSettings | None) -> list[tuple[str, str]]:
     """Return (field, problem) for every validation failure in the section."""
     if settings is None:
@@ -84,19 +109,9 @@ def problems(settings: SnapshotSettings | None) -> list[tuple[str, str]]:
         errors.append(("snapshots.target", "must be a folder or s3://bucket/prefix"))
     if settings.bucket is not None and not settings.bucket[0]:
         errors.append(("snapshots.target", "has no bucket name; use s3://bucket/prefix"))
-    try:
-        if not INTERVAL_S_MIN <= settings.interval_s <= INTERVAL_S_MAX:
-            errors.append(("snapshots.interval", "must be from 10s to 366d"))
-    except ValueError as error:
-        errors.append(("snapshots.interval", str(error)))
+    errors += _check_times(settings)
     if not 1 <= settings.keep <= KEEP_MAX:
         errors.append(("snapshots.keep", f"must be from 1 to {KEEP_MAX}"))
-    try:
-        keep_for_s = settings.keep_for_s
-        if keep_for_s is not None and keep_for_s <= 0:
-            errors.append(("snapshots.keep_for", "must be greater than zero; omit it to retain snapshots indefinitely"))
-    except ValueError as error:
-        errors.append(("snapshots.keep_for", str(error)))
     endpoint = settings.s3.endpoint
     if endpoint and urlsplit(endpoint).scheme not in ("http", "https"):
         errors.append(("snapshots.s3.endpoint", "must begin with https:// (or http:// inside a trusted machine)"))

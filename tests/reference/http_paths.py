@@ -19,7 +19,8 @@ INTRODUCTION = """\
 Paths are relative to `/v1/` and shown with each engine and auth method at its default mount path. The same paths work
 with `holdfast read`, `write`, `list` and `delete`, with the [gRPC API](../grpc.md), and in policies. POST and PUT are
 equivalent, and LIST is also GET with `list=true`. Parameters of GET, LIST and DELETE go in the query string; all others
-go in a JSON body. A duration is a number of seconds or a string such as `1h30m`. A list can also be a comma-separated
+go in a JSON body. A duration is a number of seconds or a string such as `1h30m`. A positive one is at least a second.
+A list can also be a comma-separated
 string. Response fields are not listed.
 
 [Vault API compatibility](../vault-api.md) describes headers, pagination and the differences from Vault."""

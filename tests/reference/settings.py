@@ -15,7 +15,8 @@ DESCRIPTIONS = Path(__file__).with_suffix(".yaml")
 
 INTRODUCTION = """\
 [Configuration](../operations/configure.md) has a complete example. Unknown and duplicate keys are errors. Relative
-paths start at the directory of node.yaml. A duration is a number of seconds or a string such as `1h30m`. A required key
+paths start at the directory of node.yaml. A duration is a number of seconds or a string such as `1h30m`.
+`010` and `23:00` are text, not numbers. A required key
 inside an optional section is required only if the section is present.
 
 A setting with the scope `node` may differ between members. Members [compare](../operations/members.md#cluster-settings)

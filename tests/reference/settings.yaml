@@ -110,9 +110,9 @@ ui: Whether the client listeners serve the web UI at `/ui/`. In a vault.hcl, the
 workers: The number of [worker processes](../operations/sizing.md) that serve clients, at most 64. With 0, one process does everything. Linux only.
 disk_reserve: The free disk space below which writes are rejected. `auto`, a size such as `1GiB`, or 0 for no reserve.
 snapshots.target: The destination of [scheduled snapshots](../operations/backup.md), a directory or `s3://bucket/prefix`.
-snapshots.interval: The time between scheduled snapshots; 10s to 366d.
+snapshots.interval: The time between scheduled snapshots; 10s to 366d. Below an hour, it needs a unit.
 snapshots.keep: How many snapshots to retain; 1 to 100,000.
-snapshots.keep_for: The age after which snapshots are deleted. The newest snapshot is always retained.
+snapshots.keep_for: The age after which snapshots are deleted. It needs a unit, and must be at least `interval`. The newest snapshot is always retained.
 snapshots.s3.endpoint: The URL of an S3-compatible store. Defaults to AWS.
 snapshots.s3.region: The region of the bucket.
 snapshots.s3.path_style: Whether the bucket name is in the URL path instead of the host name.

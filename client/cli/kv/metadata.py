@@ -13,6 +13,8 @@ from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.input.data import named_values
 from holdfast.client.cli.input.paths import PathUse
 from holdfast.client.durations import parse_duration
+from holdfast.client.local_errors import LocalError
+from holdfast.common.durations import NEEDS_UNIT, lacks_unit
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
@@ -113,8 +115,12 @@ def patch(
 
 def _settings(options: Mapping[str, Any], custom: Mapping[str, str | None]) -> dict[str, Any]:
     """Return the settings whose flags were used. Raises LocalError for an invalid duration."""
-    if options["delete_version_after"] is not None:
-        parse_duration(options["delete_version_after"], field="-delete-version-after")
+    if (lifetime := options["delete_version_after"]) is not None:
+        flag = "-delete-version-after"
+        if 0 < parse_duration(lifetime, field=flag).total_seconds() < 1:
+            raise LocalError(f"{flag} must be at least one second.", field=flag)
+        if lacks_unit(lifetime.strip()):
+            raise LocalError(f"{flag} {NEEDS_UNIT}.", field=flag)
     settings = {**options, "custom_metadata": custom or None}
     return {name: value for name, value in settings.items() if value is not None}
 

@@ -30,7 +30,7 @@ class Retention:
         if config.get("azure_vault"):
             return []
         retained = details["max_versions"] or config["max_versions"] or _RETAINED_DEFAULT
-        if config["max_versions"] > retained and self._is_vault_mode:
+        if config["max_versions"] > retained and not details.get("overrides_max_versions") and self._is_vault_mode:
             retained = config["max_versions"]
         newest = details["versions"][-1]["version"]
         return [

@@ -544,7 +544,7 @@ async def test_reapplied_secrets_update_the_primarys_own_deadline_index(monkeypa
     ("operation", "path", "data"),
     [
         ("delete", "shop/kv/metadata/x", {}),
-        ("delete", "shop/kv/metadata/x", {"recovery_window": 1}),
+        ("delete", "shop/kv/metadata/x", {"recovery_window": "1s"}),
         ("update", "shop/kv/destroy/x", {"versions": [1]}),
         ("update", "shop/kv/config", {"max_versions": 1}),
         ("delete", "shop/sys/mounts/kv", {}),

@@ -532,7 +532,7 @@ async def test_periodic_work_is_audited_and_obeys_a_denial_for_everyone() -> Non
     await node.ask("update", "secret/resource-policy/frozen", denial("*", "PutSecretValue"))
     for name in ("rotated", "frozen"):
         await node.ask("update", f"secret/rotation/{name}")
-    await node.ask("delete", "secret/metadata/purged", {"recovery_window": 1})
+    await node.ask("delete", "secret/metadata/purged", {"recovery_window": "1s"})
     events: list[tuple[str, str, str]] = []
     work = node.periodic_work(
         KvEngine(), event=lambda name, **data: events.append((name, data["effect"], data["path"]))

@@ -27,7 +27,7 @@ async def test_shortening_the_recovery_window_needs_the_right_to_purge() -> None
     await node.ask("update", "secret/config", {"recovery_window": "30d"})
     with pytest.raises(PermissionDenied, match="purge/"):
         await node.ask("delete", "secret/metadata/app", {"recovery_window": 0}, token=token)
-    await node.ask("delete", "secret/metadata/app", {"recovery_window": 1}, token=token)
+    await node.ask("delete", "secret/metadata/app", {"recovery_window": "1s"}, token=token)
     node.time += 29 * DAY_S
     await node.ask("update", "secret/recover/app")
     await node.ask("delete", "secret/metadata/app", {"recovery_window": 0})

@@ -294,7 +294,7 @@ async def test_new_cluster_keeps_backups_of_another(tmp_path: Path) -> None:
     foreign.parent.mkdir()
     foreign.write_text("old")
     async with new_nodes(tmp_path) as nodes:
-        await nodes.start(0, snapshots={"target": "backups", "keep": 1, "keep_for": "1s"})
+        await nodes.start(0, snapshots={"target": "backups", "keep": 1, "keep_for": "24h"})
         await nodes.call("sys/init", "update")
         await nodes.wait_status(0, lambda _: len(list(foreign.parent.glob("*.hfsnap"))) == 2)
         await nodes.running[0].leader.snapshots.schedule._remove_old(just_saved="")
