@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import click
 from support.command_values import samples
+from support.inputs import slips
 
 from holdfast.client.cli.flags import GLOBAL_OPTIONS
 from holdfast.client.cli.main import cli
@@ -26,6 +27,9 @@ class Variation(enum.StrEnum):
     REPEATED = "repeated"
     FINAL_SLASH = "final slash"
     ONLY_SLASH = "only slash"
+    MISTYPED = "mistyped"
+    """It has another unit, a fraction, a newline or quotes. The node may get it unchanged, and then decides."""
+    MISSPELLED = "misspelled name"
 
 
 OF_ANY_VALUE = (Variation.EMPTY, Variation.BLANK, Variation.REPEATED)
@@ -50,6 +54,8 @@ class Case(NamedTuple):
     varied: Line
     intended: Line
     is_global: bool
+    typed: str = ""
+    """The value, if it is mistyped."""
 
 
 def list_commands(command: click.Command = cli, words: Sequence[str] = ()) -> Iterator[tuple[str, click.Command]]:
@@ -103,6 +109,21 @@ def _vary_flag(name: str, command: click.Command, option: click.Option) -> Itera
 
     for variation, words in zip(OF_ANY_VALUE, ([f"{flag}="], [f"{flag}= "], [word, word]), strict=True):
         yield Case(name, flag, variation, build(*words), build(word), is_global=option in GLOBAL_OPTIONS)
+    for typed, meant in _list_slips(option):
+        lines = build(f"{flag}={typed}"), build(f"{flag}={meant}")
+        yield Case(name, flag, Variation.MISTYPED, *lines, is_global=option in GLOBAL_OPTIONS, typed=typed)
+    misspelled = build(word.replace(flag, flag + flag[-1], 1))
+    yield Case(name, flag, Variation.MISSPELLED, misspelled, build(word), is_global=option in GLOBAL_OPTIONS)
+
+
+def _list_slips(option: click.Option) -> Iterator[tuple[str, str]]:
+    """Yield the slips for a flag's type, each with the plain spelling of what it means."""
+    if option.metavar == "DURATION":
+        yield from ((str(slip.typed), f"{max(int(slip.meant or 0), 1)}s") for slip in slips.DURATIONS)
+    elif isinstance(option.type, click.types.IntParamType):
+        yield from ((str(slip.typed), str(slip.meant)) for slip in slips.INTEGERS)
+    elif isinstance(option.type, click.types.BoolParamType):
+        yield from ((str(slip.typed), str(slip.meant).lower()) for slip in slips.BOOLEANS)
 
 
 def _vary_arguments(name: str, command: click.Command) -> Iterator[Case]:

@@ -6,13 +6,14 @@ where that leaves the node usable. No run may end in a traceback.
 
 import contextlib
 import functools
+import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from support.command_values import cases, site
 from support.command_values.cases import Case
-from support.command_values.runs import Runner
+from support.command_values.runs import Run, Runner
 from support.vault.vault_snapshots import Api
 
 _REVOCATIONS = ("lease revoke", "token revoke", "migrate revoke-leases", "operator seal")
@@ -43,7 +44,7 @@ def sweep(directory: Path, select: Callable[[Case], bool], counts: Counter[str])
         for name, of_command in selected.items():
             yield from _compare_with_intended(runner, name, of_command, counts)
         for name, of_command in selected.items():
-            deep = [case for case in of_command if not case.is_global or name in _TYPICAL_COMMANDS]
+            deep = [case for case in of_command if not (case.typed or case.is_global) or name in _TYPICAL_COMMANDS]
             yield from _run_with_changes(api, runner, name, deep, counts)
 
 
@@ -56,6 +57,11 @@ def _is_exempt(case: Case) -> bool:
     return f"{case.command} {case.subject}" in _CLEARED_GRANTS + _REJECTED_BY_NODE
 
 
+def _is_passed_on(case: Case, run: Run) -> bool:
+    """Return whether the node gets a mistyped value as it was typed. test_parameter_slips.py covers the rest."""
+    return bool(case.typed) and any(json.dumps(case.typed) in change.data for change in run.changes)
+
+
 def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], counts: Counter[str]) -> Iterator[str]:
     run = functools.cache(runner.run)
     for case in selected:
@@ -63,7 +69,7 @@ def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], 
         counts["compared runs"] += 1
         if varied.traceback:
             yield f"{case.varied}\n{varied.traceback}"
-        if varied.changes and not _is_exempt(case):
+        if varied.changes and not _is_exempt(case) and not _is_passed_on(case, varied):
             counts["comparisons"] += 1
             if further := varied.changes - run(case.intended).changes:
                 yield f"{case.varied}\n  asks for {min(further)}\n  instead of {set(run(case.intended).changes)}"

@@ -1,4 +1,4 @@
-"""Each flag, argument and variable of each command, with an empty, a blank and a repeated value, and stray slashes."""
+"""Each flag, argument and variable of each command, with empty, blank, repeated and mistyped values, and slashes."""
 
 import os
 import subprocess
@@ -13,6 +13,7 @@ pytestmark = pytest.mark.requires("namespaces", "unshare", "ip")
 _ALWAYS = (
     r"holdfast (token create|kv destroy) .*-(role|ttl|wrap-ttl|namespace|ca-cert)=( |$)|^HOLDFAST_\w+= holdfast kv put"
     r"|holdfast kv destroy .*-(namespace|mount)=\w*/ |^HOLDFAST_NAMESPACE=\w*/ holdfast kv destroy"
+    r"|holdfast (token create|kv metadata put) .*-(ttl|wrap-ttl|delete-version-after)=(500ms|1ns)"
 )
 
 

@@ -1,10 +1,11 @@
-"""An empty setting stops the agent or causes a warning that names it."""
+"""An empty or mistyped setting stops the agent or causes a warning that names it."""
 
 import json
 from collections.abc import Mapping
 from typing import Any
 
 import pytest
+from support.inputs import slips
 from support.inputs.empty_values import BLANK, EMPTY, Location, format_location, replaced
 
 from holdfast.client.agent.blocks import Block, Setting
@@ -103,3 +104,30 @@ def test_another_empty_setting_still_starts_the_agent() -> None:
     settings = parse_files({"": json.dumps(replaced(CONFIG, ("template", "user"), ""))})
     assert not settings.problems
     assert len(settings.warnings) == 1
+
+
+def is_reported(location: Location, value: Any) -> bool:
+    settings = parse_files({"": json.dumps(replaced(CONFIG, location, value))})
+    return bool(settings.problems or settings.warnings)
+
+
+def test_every_misspelled_setting_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    known = {one for one in find_settings(monkeypatch) if one[:3] != ("auto_auth", "method", "config")}  # `Login` warns
+    misspelled = {(*location[:-1], slips.misspell(location[-1])[1]) for location in known} - known
+    assert not [format_location(location) for location in misspelled if not is_reported(location, "1")]
+
+
+def test_every_mistyped_duration_is_the_meant_one_or_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    def parse(location: Location, value: Any) -> str:
+        return repr(parse_files({"": json.dumps(replaced(CONFIG, location, value))}))
+
+    durations = [one for one in find_settings(monkeypatch) if is_reported(one, "soon") and not is_reported(one, "2h")]
+    durations = [one for one in durations if parse(one, "2h") != parse(one, "3h")]
+    assert ("auto_auth", "sink", "wrap_ttl") in durations
+    assert not [
+        f"{format_location(location)}={slip.typed!r}"
+        for location in durations
+        for slip in slips.DURATIONS
+        if not is_reported(location, slip.typed)
+        and parse(location, slip.typed) not in ({parse(location, f"{slip.meant:.9f}s")} - {parse(location, "0s")})
+    ]

@@ -2,47 +2,19 @@
 
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec import inspect as types
 from support.inputs.empty_values import BLANK, EMPTY, Location, format_location, replaced
+from support.inputs.node_settings import NODE_YAML, find_settings
 
 from holdfast.audit_devices.common.destinations import Destinations
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server import config_file
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.vault_config.reader import Block
-
-MEMBER = {"node_id": "n1", "cluster_address": "127.0.0.1:8201", "api_address": "127.0.0.1:8200"}
-PROVIDERS = {
-    "transit": {"token_file": "token"},
-    "awskms": {},
-    "azurekeyvault": {},
-    "gcpckms": {},
-    "pkcs11": {"module": "hsm.so", "pin_file": "pin"},
-    "age": {"identity_file": "identity"},
-}
-NODE_YAML = {
-    "node_id": "n1",
-    "data_dir": "data",
-    "api": {
-        "bind": "127.0.0.1:8200",
-        "tls": {"cert_file": "api.crt", "key_file": "api.key"},
-        "listeners": [{"bind": "unix:api.sock"}],
-    },
-    "cluster": {"bind": "127.0.0.1:8201", "initial_members": [MEMBER]},
-    "metrics": {"bind": "127.0.0.1:8202"},
-    "seal": {"providers": {kind: {"type": kind, **entry} for kind, entry in PROVIDERS.items()}},
-    "snapshots": {"target": "s3://backups"},
-    "audit": {"devices": [{"type": "file"}]},
-    "outbound_proxy": {"url": "http://127.0.0.1:3128"},
-    "hsm": {"token": "keys", "module": "hsm.so", "pin_file": "pin"},
-    "initialize": {"pgp_keys": ["file://key"], "requests": [{"name": "first", "path": "sys/auth/userpass"}]},
-}
-"""Has every optional section, so that an empty value in one is the only mistake."""
 
 VAULT_JSON = {
     "vault_mode": True,
@@ -98,23 +70,6 @@ def load(document: dict[str, Any]) -> tuple[NodeConfig, list[str]]:
     return config_file.parse(json.dumps(document), Path("/etc/holdfast/node"), warn=warnings.append), warnings
 
 
-def find_keys(kind: types.Type, location: Location = ()) -> Iterator[Location]:
-    """Yield the location of each setting and section in node.yaml's schema."""
-    if isinstance(kind, types.UnionType):
-        for option in kind.types:
-            yield from find_keys(option, location)
-    elif isinstance(kind, types.VarTupleType):
-        yield from find_keys(kind.item_type, (*location, 0))
-    elif isinstance(kind, types.DictType) and isinstance(kind.value_type, types.UnionType):
-        for option in kind.value_type.types:
-            if isinstance(option, types.StructType):
-                yield from find_keys(option, (*location, option.tag))
-    elif isinstance(kind, types.StructType):
-        for field in kind.fields:
-            yield (*location, field.encode_name)
-            yield from find_keys(field.type, (*location, field.encode_name))
-
-
 def find_vault_keys() -> list[Location]:
     """Return the location of each setting that the translation asks for."""
     found: dict[Location, None] = {}
@@ -149,7 +104,7 @@ def test_complete_files_have_no_empty_setting() -> None:
 
 @pytest.mark.parametrize("value", SAMPLES, ids=json.dumps)
 def test_node_yaml_reports_every_empty_setting(value: Any) -> None:
-    keys = list(find_keys(types.type_info(NodeConfig)))
+    keys = [location for location, _ in find_settings()]
     assert ("seal", "providers", "transit", "ca_file") in keys
     assert not [format_location(key) for key in keys if is_silent(NODE_YAML, key, value, format_location(key))]
 
