@@ -158,7 +158,7 @@ def build_router(
             ManagedKeysEngine(plugins.hsm, grants, guards.check_side_effects).mount(),
             *password_mounts(),
             *policy_import_mounts(),
-            *policy_mounts(policies, batch, router.find, transaction),
+            *policy_mounts(policies, batch, router.find),
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
             *namespace_mounts(unmounter),

@@ -6,14 +6,14 @@ caller.
     {{identity.groups.ids.ID.name}}  .metadata.KEY      {{identity.groups.names.NAME.id}}  .metadata.KEY
 
 A KEY extends to the end and may contain dots; an ACCESSOR, ID or NAME ends at the first dot. A template is parsed with
-its policy and rendered per entity. As in Vault, a rule whose template cannot be rendered matches nothing: the attribute
-is missing, or the entity is not in the group.
+its policy and rendered per entity. As in Vault, a grant whose template cannot be rendered matches nothing: the
+attribute is missing, or the entity is not in the group. A denial then matches any value (`UnresolvedPattern`).
 
 A value is unsafe if it is empty, is `+`, or contains `*`, `/` or a control character. A safe value therefore stays
 within one segment and cannot add a wildcard. Vault inserts unsafe values unchanged. Here such a rendering grants
 nothing, but it still restricts (`UnsafePattern`), because ignoring the rule would let a broader rule grant more.
 
-In Vault mode a policy's value may also contain `/`, as long as the pattern gains no `+` segment.
+With `allow_slashes_in_identity_templates`, a value may also contain `/`, as long as the pattern gains no `+` segment.
 
 A template is rendered only for paths that it might match. With an unsafe value, a request must also pass the rules as
 Vault would render them (`Acl._ceiling`). Denying the rule's paths instead would remove access that both the rule and a
@@ -25,6 +25,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from holdfast.common.policy_denials import UNRESOLVED, read_denial
 from holdfast.core.request import PATH_BYTES_MAX
 
 _UNSAFE = re.compile(r"[*\x00-\x1f\x7f-\x9f]")
@@ -70,7 +71,7 @@ class Directive:
 
 
 UNKNOWN = Directive("", "", "", "")
-"""Stands for a misspelled directive in a policy. It has no value, so its rule matches nothing."""
+"""Stands for a misspelled directive in a policy. It has no value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +139,13 @@ class UnsafePattern(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class UnresolvedPattern:
+    """The pattern of a denial, with a wildcard for each directive that has no value."""
+
+    pattern: str
+
+
+@dataclass(frozen=True, slots=True)
 class Template:
     """A templated pattern. parts: literal strings and directives, in order."""
 
@@ -173,6 +181,20 @@ class Template:
         if safe and slashes:  # a "/" can complete a "+" segment with its own or the pattern's text
             filled, safe = filled.removeprefix("/"), filled.split("/").count("+") == self.shape.split("/").count("+")
         return filled if safe else UnsafePattern(filled.removeprefix("/"))
+
+    def render_unresolved(self, subject: Subject | None) -> UnresolvedPattern | None:
+        """Render a denial that `render` cannot. Return None if it lacks a group's value: it is for the members."""
+        texts = []
+        for part in self.parts:
+            if isinstance(part, str):
+                texts.append(part)
+                continue
+            value = None if subject is None else _attribute(part, subject)
+            if value is None and part.kind in ("ids", "names"):
+                return None
+            texts.append(value or UNRESOLVED)
+        pattern = "".join(texts)
+        return UnresolvedPattern(read_denial(pattern)) if len(pattern) <= PATH_BYTES_MAX else None
 
 
 def parse(pattern: str, *, unknown: Directive | None = None) -> Template | None:

@@ -16,14 +16,14 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: bool
     strict_rules: bool = False
-    """Lists and templates keep the rules of the mode being off, which are OpenBao's too."""
+    """Lists keep the precedence of the mode being off, which is OpenBao's too."""
     omits_unset: bool = True
     """Read only by 0.9.0, whose nodes then omit an unset `listing_visibility`, as this release always does."""
     format: int = FORMAT
 
     @property
     def loosens_policies(self) -> bool:
-        """Whether lists and templates follow Vault's rules."""
+        """Whether lists have Vault's precedence."""
         return self.enabled and not self.strict_rules
 
 

@@ -31,8 +31,8 @@ from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
 from holdfast.core.policy.conditions import Conditions
 from holdfast.core.policy.evaluation import FilteredList
-from holdfast.core.policy.store import policy_name
-from holdfast.core.policy_names import WRAPPING_POLICY
+from holdfast.core.policy.store import allows_slashes, policy_name, policy_text
+from holdfast.core.policy_names import POLICY_FOLDER, WRAPPING_POLICY
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import InvalidArgument
@@ -119,7 +119,10 @@ async def analyze_draft(services: Services, ctx: HandlerContext, txn: Transactio
     name = policy_name(ctx.data["name"].lower())
     if name in (ROOT_POLICY, WRAPPING_POLICY):
         raise InvalidArgument(f"the policy {name} cannot be changed", field="name")
-    draft = await services.policies.compile_draft(name, plain(ctx.data["policy"]))
+    shared = txn.view(ctx.scope.shared())
+    stored = policy_text(name, await shared.get(f"{POLICY_FOLDER}/{name}")) or ""
+    has_slashes = await allows_slashes(shared, name, stored)
+    draft = await services.policies.compile_draft(name, plain(ctx.data["policy"]), allows_slashes=has_slashes)
     start, end = requested_period(ctx, DEFAULT_HOURS)
     replay = _Replay(services, txn, ctx.scope, await stored_namespaces(txn), name, draft)
     while True:  # at most once more for each optional field
@@ -211,7 +214,7 @@ class _Replay:
             sides = []
             for acl in (stored, drafted):
                 evaluation = Evaluation(policies, acl, subject, prefix, unknowns)
-                outcome = await evaluation.run(routes, _to_access(request, operation))
+                outcome = await evaluation.evaluator(routes).explain(_to_access(request, operation))
                 for rule in evaluation.rules:
                     self._note_conditions(rule.conditions)
                 sides.append(_Side(outcome.decision, evaluation.assumptions, frozenset(outcome.list_filters)))
@@ -237,7 +240,7 @@ class _Replay:
         specs = () if route is None else route.spec.operations.values()
         if not any(declared.via.in_handler for spec in specs for declared in spec.effects):
             return False
-        evaluations = [Evaluation(self._services.policies, acl, subject, prefix) for acl in acls]
+        evaluations = [Evaluation(self._services.policies, acl, subject, prefix).evaluator(routes) for acl in acls]
         for index, path in enumerate(request.effect_paths, 1):
             before, after = [(await one.decide(AccessRequest(path, Operation.READ))).deciding for one in evaluations]
             if _restrictions(before) != _restrictions(after):
@@ -295,4 +298,6 @@ def _restrictions(rule: MergedRules | None) -> object:
 
 def _depends_on_subject(stored: Acl, drafted: Acl, paths: list[str]) -> bool:
     """Return whether a template might match one of the paths."""
-    return any(acl.depends_on_subject(path) for acl in (stored, drafted) for path in paths)
+    return any(
+        acl.depends_on_subject(AccessRequest(path, Operation.READ)) for acl in (stored, drafted) for path in paths
+    )

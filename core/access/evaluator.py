@@ -6,17 +6,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-import msgspec
-
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.messages import HASH_PREFIX
 from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.router import MatchedPath, MountedEngine
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, decide_by_rule
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason, decide_by_rule
 from holdfast.core.policy.engine import FindPath
-from holdfast.core.policy.evaluation import Evaluator, Outcome
+from holdfast.core.policy.evaluation import Decider, Evaluator
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Operation
 from holdfast.core.tokens.batch import BatchTokens
@@ -100,24 +98,24 @@ class Evaluation:
         self.rules: list[MergedRules] = []
         self.used_subject = False
 
-    async def run(self, routes: Routes, access: AccessRequest) -> Outcome:
-        """Apply the checks that admission applies before a handler runs."""
-        evaluator = Evaluator(
-            decide=self.decide, match=routes.match, prefix=self._prefix, vault_mode=self._acl.vault_mode
-        )
-        return await evaluator.explain(access)
+    def evaluator(self, routes: Routes, ceilings: Sequence[Decider] = ()) -> Evaluator:
+        """Return the checks that admission applies before a handler runs. ceilings: those of a token."""
+        deciders = (self.decide, *ceilings)
+        return Evaluator(deciders=deciders, match=routes.match, prefix=self._prefix, vault_mode=self._acl.vault_mode)
 
     async def decide(self, access: AccessRequest) -> Decision:
-        """Evaluate the policies for one path of the request's namespace."""
-        access, acl = msgspec.structs.replace(access, path=self._prefix + access.path), self._acl
-        if acl.depends_on_subject(access.path):
+        """Evaluate the policies for one path of their own namespace."""
+        acl = self._acl
+        if acl.depends_on_subject(access):
             self.used_subject = True
             self._rendered = self._rendered or await self._policies.render(acl, partial(acl.fill, self._subject))
             acl = self._rendered
-        decision: Decision = await self._policies.ask(acl, acl.decide, access)
+        decision = await self._policies.apply(acl, access)
         if (rule := decision.deciding) is None:
             return decision
         self.rules.append(rule)
+        if decision.reason is Reason.DENIED:
+            return decision
         relaxed = self._relax(rule, access)
         return decision if relaxed is rule else decide_by_rule(decision, relaxed, access)
 

@@ -6,7 +6,8 @@ loaded once.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+import dataclasses
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from functools import partial
 from time import monotonic
@@ -15,7 +16,7 @@ from typing import Any
 from holdfast.core.access.evaluator import Evaluation, Routes, Services
 from holdfast.core.access.roles import list_roles
 from holdfast.core.audit_search.parameters import requested_timeout_s
-from holdfast.core.identity import cached_policies_of, identity_prefix, policies_of
+from holdfast.core.identity import identity_prefix, policies_of, with_identity
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.names import add_names
@@ -29,12 +30,12 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.restrictions import Restriction
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason
-from holdfast.core.policy.evaluation import operation_spec
+from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason, Source
+from holdfast.core.policy.evaluation import Decider, operation_spec
 from holdfast.core.policy.kv_paths import resolve_api_path
-from holdfast.core.policy.rules import Capability, Rule
+from holdfast.core.policy.rules import Capability
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
-from holdfast.core.tokens import ROOT_POLICY, global_store, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens import roles as token_roles
 from holdfast.core.tokens.store import by_hash
 from holdfast.proto.errors import Fatal, PermissionDenied
@@ -245,17 +246,13 @@ class _Holders:
             if token is None:
                 yield None
                 continue
-            entry, policies, subject = token.entry, token.entry.policies, None
-            if entry.entity_id:
-                try:
-                    entity = await cached_policies_of(self._txn, self._scope, entry.entity_id)
-                except PermissionDenied:
-                    yield None
-                    continue
-                policies, subject = tuple(sorted({*policies, *entity.policies})), entity.subject
-            verdict = await self._evaluate(policies, subject)
-            if verdict and self._restriction and self._restriction.denies(Caller(policies=policies, facts=subject)):
-                verdict = None
+            try:
+                token = await with_identity(self._txn, dataclasses.replace(token, scope=self._scope))
+            except PermissionDenied:  # its entity is disabled or deleted
+                yield None
+                continue
+            entry, policies = token.entry, token.policies
+            verdict = await self._evaluate_token(token)
             yield verdict and {
                 "accessor": entry.accessor,
                 "display_name": entry.display_name,
@@ -264,6 +261,22 @@ class _Holders:
                 "expire_time": entry.expires and rfc3339(entry.expires),
                 **verdict,
             }
+
+    async def _evaluate_token(self, token: AuthenticatedToken) -> Verdict:
+        """Return what a token may do, with its ceilings and its networks."""
+        caller = token.caller
+        verdict = await self._evaluate(caller.policies, caller.facts)
+        if verdict and token.ceilings:
+            policies = self._services.policies
+            acl = await policies.acl(self._txn, self._scope, caller.policies)
+            ceilings = [partial(policies.decide, self._txn, ceiling) for ceiling in token.ceilings]
+            verdict = await self._run(Evaluation(policies, acl, caller.facts, self._prefix), ceilings)
+        if not verdict or (self._restriction and self._restriction.denies(caller)):
+            return None
+        if token.entry.bound_cidrs and verdict["access"] == "allowed":
+            detail = f"the token works only from {', '.join(token.entry.bound_cidrs)}"
+            return verdict | {"access": "conditional", "detail": detail}
+        return verdict
 
     async def _evaluate(self, policies: tuple[str, ...], subject: Subject | None) -> Verdict:
         """Return what a set of policies allows a caller with this identity."""
@@ -299,17 +312,19 @@ class _Holders:
             return verdict
         acl = await self._services.policies.acl(self._txn, self._scope, policies)
         path = self._prefix + self._access.path
-        if not acl.depends_on_subject(path):
+        if not acl.depends_on_subject(AccessRequest(path, self._access.operation)):
             return None
-        for render in (_render_to_match, _render_across_segments) if acl.is_loose else (_render_to_match,):
-            rendered = await self._services.policies.render(acl, partial(_render_all, render, acl, path))
+        for across_segments in sorted({False, *(source.allows_slashes for source in acl.unfilled)}):
+            rendered = await self._services.policies.render(
+                acl, partial(_render_all, acl, path, across_segments=across_segments)
+            )
             if verdict := await self._run(Evaluation(self._services.policies, rendered, None, self._prefix)):
                 break
         detail = "the rule is a template: it applies only to an entity whose attributes fit this path"
         return verdict and verdict | {"access": "conditional", "detail": detail}
 
-    async def _run(self, evaluation: Evaluation) -> Verdict:
-        decision = (await evaluation.run(self._routes, self._access)).decision
+    async def _run(self, evaluation: Evaluation, ceilings: Sequence[Decider] = ()) -> Verdict:
+        decision = (await evaluation.evaluator(self._routes, ceilings).explain(self._access)).decision
         if decision.deciding is None or not (decision.allowed or decision.reason in _CONDITIONAL):
             return None
         sources = decision.deciding.sources
@@ -324,16 +339,21 @@ class _Holders:
         return {"access": access, "detail": detail, "namespace": self._scope.path, "rule": rule, "granted_by": sources}
 
 
-def _render_all(render: Callable[[list[str], list[str]], str | None], acl: Acl, path: str) -> Filled:
-    """Render each templated rule that can grant access, with values that are taken from a path."""
+def _render_all(acl: Acl, path: str, *, across_segments: bool) -> Filled:
+    """Render each templated rule that can grant access, with values that are taken from a path.
 
-    def pattern_of(rule: Rule) -> str | None:
+    across_segments: with values that contain slashes, in the policies that allow them.
+    """
+
+    def pattern_of(source: Source) -> str | None:
+        rule = source.rule
+        render = _render_across_segments if across_segments and source.allows_slashes else _render_to_match
         if rule.template is None or UNKNOWN in rule.template.parts or Capability.DENY in rule.capabilities:
             return None
         shape = "".join(part if isinstance(part, str) else _MARKER for part in rule.template.parts)
         return render(shape.split("/"), path.split("/"))
 
-    return tuple(pattern_of(source.rule) for source in acl.unfilled)
+    return tuple(pattern_of(source) for source in acl.unfilled)
 
 
 def _render_across_segments(shape: list[str], segments: list[str]) -> str | None:

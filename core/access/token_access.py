@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
+from holdfast.common.policy_patterns import overlaps
 from holdfast.core import tokens
 from holdfast.core.access.evaluator import Routes, Services
 from holdfast.core.audit_search.messages import HASH_PREFIX, SUCCESS, Filter, Group, Query
@@ -21,7 +22,6 @@ from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.policy.acl import Acl
-from holdfast.core.policy.patterns import overlaps
 from holdfast.core.policy.rules import Capability
 from holdfast.core.tokens import ROOT_POLICY, TokenEntry, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX

@@ -124,7 +124,7 @@ class Decider:
             _name_rule(trial.decisions[0][1], result)
         if trial.token and trial.token.identity and trial.decisions:
             acl = await self._policies.acl(txn, trial.token.scope, trial.token.policies)
-            result.uses_template = acl.depends_on_subject(trial.decisions[0][0].path)
+            result.uses_template = acl.depends_on_subject(trial.decisions[0][0])
         _describe(call, trial, result)
         return result
 
@@ -165,18 +165,20 @@ class Decider:
 
     async def _check_handler_effects(self, txn: Transaction, admitted: Admitted, trial: Trial, result: Result) -> None:
         """Make the result unknown if a rule on another route may deny the request in its handler."""
-        token, (access, own) = admitted.token, trial.decisions[0]
-        subject = None if token.identity is None else token.identity.subject
-        acl = await self._policies.acl(txn, token.scope, token.policies, subject)
+        access, _ = trial.decisions[0]
         scope = admitted.target.namespace_path.scope
         route = await with_stored_identity(txn, scope, admitted.route)
-        prefix = scope.path.removeprefix(token.scope.path)
-        decide = partial(self._policies.decide, txn, token)
-        if found := await find_restriction(decide, acl.merged_rules(), route, access, own, prefix):
-            effect, decision = found
-            result.outcome, result.cause = Outcome.UNKNOWN, "effect"
-            result.detail = describe_denial(effect, TOO_MANY if decision.detail == TOO_MANY else "a rule may deny it")
-            _name_rule(decision, result)
+        prefix = scope.path.removeprefix(admitted.token.scope.path)
+        for token in (admitted.token, *admitted.token.ceilings):
+            acl = await self._policies.acl(txn, token.scope, token.policies, token.caller.facts)
+            decide = partial(self._policies.decide, txn, token)
+            if found := await find_restriction(decide, acl.merged_rules(), route, access, await decide(access), prefix):
+                effect, decision = found
+                result.outcome, result.cause = Outcome.UNKNOWN, "effect"
+                detail = TOO_MANY if decision.detail == TOO_MANY else "a rule may deny it"
+                result.detail = describe_denial(effect, detail)
+                _name_rule(decision, result)
+                return
 
     async def _explain_denial(self, txn: Transaction, trial: Trial, error: HoldfastError, result: Result) -> None:
         """Replace the general message of a policy denial with the rule's reason."""
@@ -186,7 +188,7 @@ class Decider:
         if decision.allowed:
             return
         result.cause = decision.reason.value
-        if len(trial.decisions) == 1:  # otherwise the message names the effect that was denied
+        if access.path == trial.decisions[0][0].path:  # otherwise the message names the effect that was denied
             result.detail = decision.detail
         _name_rule(decision, result)
         if token.identity is not None and decision.reason in ("no_rule", "missing_capability"):

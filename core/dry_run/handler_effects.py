@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 
 import msgspec
 
+from holdfast.common.policy_patterns import overlaps
 from holdfast.core.mounts.router import Route
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.effects import Check, EffectRequest, RouteEffect
 from holdfast.core.policy.acl import AccessRequest, Decision, MergedRules, Reason
 from holdfast.core.policy.effects import decide_effect
-from holdfast.core.policy.patterns import overlaps
 from holdfast.core.policy.rules import Capability
 
 EXAMPLES_MAX = 128

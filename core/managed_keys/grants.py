@@ -33,9 +33,11 @@ class Grants:
             return False
         if ROOT_POLICY in caller.token_policies:
             return True
-        acl = await self.policies.acl(txn, ROOT, caller.policies, caller.facts)
         access = AccessRequest(PATH + name, Operation.UPDATE, sudo=True, address=ctx.remote_address, now=ctx.now)
-        return (await self.policies.ask(acl, acl.decide, access)).allowed
+        decisions = [await self.policies.decide(txn, ceiling, access) for ceiling in caller.ceilings]
+        acl = await self.policies.acl(txn, ROOT, caller.policies, caller.facts)
+        decisions.append(await self.policies.apply(acl, access))
+        return all(decision.allowed for decision in decisions)
 
     async def apply(
         self, ctx: HandlerContext, view: StorageView, mount: Mount, previous: Sequence[str]

@@ -9,7 +9,7 @@ import msgspec
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.network.guard import BREAK_GLASS, MOUNT, NETWORK_NAME, RULES_NAME, NetworkGuard, rules_path
-from holdfast.core.network.matching import LITERAL_PLUS, NO_MOUNT, NO_ROUTE, FindProblem
+from holdfast.core.network.matching import LITERAL_PLUS, NO_ROUTE, WHITE_SPACE, FindProblem
 from holdfast.core.network.rules import (
     NETWORKS_MAX,
     BreakGlass,
@@ -45,10 +45,12 @@ _CEREMONY_PATH = "auth/token/root"
 
 _FORCE = Boolean("Apply the change even if it locks out the caller's own address.", default=False)
 
-_WARNINGS = {
-    NO_MOUNT: f"{NO_MOUNT} until one is created there",
-    LITERAL_PLUS: f'{LITERAL_PLUS}: write one rule for each path, or end the path with "*"',
+_REMEDIES = {
+    NO_ROUTE: "see `holdfast path-help` for the mount's paths",
+    LITERAL_PLUS: 'write one rule for each path, or end the path with "*"',
+    WHITE_SPACE: "remove it",
 }
+"""For each mistake that a write rejects."""
 
 _RULE: Mapping[str, Field] = {
     "path": PathPattern(
@@ -153,17 +155,15 @@ class NetworkEngine:
         for name, rule in (await _load_rules(view)).rules.items():
             if problem := await self._find_problem(ctx.scope, rule.path):
                 remedy = "delete the rule, and write it again with the path that it is meant to protect"
-                yield Finding(f"rule/{name}", problem, remedy, invalid=problem == NO_ROUTE)
+                yield Finding(f"rule/{name}", problem, remedy, invalid=problem in _REMEDIES)
 
     async def _check_and_write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Write a rule unless its path can never match. A path may precede its mount, which only causes a warning."""
         problem = await self._find_problem(ctx.scope, ctx.data["path"])
-        if problem == NO_ROUTE:
-            raise InvalidArgument(f"{problem}: see `holdfast path-help` for the mount's paths", field="path")
+        if problem in _REMEDIES:
+            raise InvalidArgument(f"{problem}: {_REMEDIES[problem]}", field="path")
         await _write(ctx, view)
-        if problem == LITERAL_PLUS and ctx.vault_api:  # released clients expect 204, and a warning makes it 200
-            return Response()
-        return Response(warnings=(_WARNINGS[problem],) if problem else ())
+        return Response(warnings=(f"{problem} until one is created there",) if problem else ())
 
     async def _report(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         return Response(data={"node_id": self._node_id, "rules": self._guard.report.report(ctx.scope.id)})

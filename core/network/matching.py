@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
+from holdfast.common.policy_denials import trim_pattern
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
@@ -13,6 +14,7 @@ FindProblem = Callable[[Scope, str], Awaitable[str]]
 NO_MOUNT = "the rule's path is not in any mount or namespace, so the rule restricts nothing"
 NO_ROUTE = "the rule's path is neither a path nor an object of its mount, so the rule restricts nothing"
 LITERAL_PLUS = '"+" is not a wildcard in a network rule, so the rule restricts only a path that contains "+" itself'
+WHITE_SPACE = "the rule's path has surrounding white space or an invisible character, so the rule restricts nothing"
 
 _BUILT_IN = ("sys/", "auth/token/", "identity/", "cubbyhole/")
 
@@ -20,9 +22,10 @@ _BUILT_IN = ("sys/", "auth/token/", "identity/", "cubbyhole/")
 async def find_problem(
     txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
 ) -> str:
-    """Return NO_ROUTE, NO_MOUNT or LITERAL_PLUS if a rule's path seems to be a mistake, and otherwise ""."""
-    problem = await _find_missing_target(txn, scope, path, patterns_of)
-    return problem or (LITERAL_PLUS if "+" in path.split("/") else "")
+    """Return one of the messages above if a rule's path seems to be a mistake, and otherwise ""."""
+    if "+" in path.split("/"):
+        return LITERAL_PLUS
+    return WHITE_SPACE if trim_pattern(path) != path else await _find_missing_target(txn, scope, path, patterns_of)
 
 
 async def _find_missing_target(

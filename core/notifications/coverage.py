@@ -15,6 +15,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from holdfast.common.globs import matches_glob
+from holdfast.common.policy_patterns import overlaps
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import NamespacePath, stored_namespaces
 from holdfast.core.notifications.event_paths import (
@@ -29,7 +30,6 @@ from holdfast.core.notifications.messages import ITEM_TYPES
 from holdfast.core.notifications.owner_access import ATTENTION_ROUTE, OwnerAccess
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
-from holdfast.core.policy.patterns import overlaps
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.subscriptions import decide_events
 from holdfast.core.reads.subscription_authorization import EventGuard

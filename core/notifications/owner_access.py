@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
+from holdfast.common.policy_patterns import intersect, overlaps
 from holdfast.core.identity import with_identity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
@@ -22,7 +23,6 @@ from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
 from holdfast.core.plugin.forms import contained
 from holdfast.core.policy.acl import Acl, MergedRules
 from holdfast.core.policy.guard import NeedsAuthorization
-from holdfast.core.policy.patterns import intersect, overlaps
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.subscription_authorization import EventGuard

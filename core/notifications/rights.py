@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
+from holdfast.common.policy_patterns import overlaps
 from holdfast.core.attention.visibility import Visibility
 from holdfast.core.notifications.coverage import Coverage
 from holdfast.core.notifications.logins import Loss, OwnerLogins
@@ -12,7 +13,6 @@ from holdfast.core.notifications.owner_records import OwnerLogin
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.notifications.watched_reads import WatchedReads, WatchedTransaction
 from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
-from holdfast.core.policy.patterns import overlaps
 from holdfast.core.watch.events import Event
 from holdfast.proto.errors import Conflict
 from holdfast.storage.cache import CachedValue
@@ -186,7 +186,9 @@ class OwnerRights:
 
 
 def _decides_siblings_alike(access: OwnerAccess, event: Event) -> bool:
-    if access.deciding_acls is None:
+    if access.deciding_acls is None or any(guard.token.ceilings for guard in access.guards):
         return False
-    path = (event.namespace + event.path).removeprefix(access.guards[0].token.scope.path)
-    return all(acl.same_for_siblings(path) for acl in access.deciding_acls)
+    prefix = event.namespace.removeprefix(access.guards[0].token.scope.path)
+    has_route = event.mount_version == "2" and "/" in event.path.removeprefix(event.mount_path)
+    kv_depth = (prefix + event.mount_path).count("/") if has_route else 0
+    return all(acl.same_for_siblings(prefix + event.path, kv_depth) for acl in access.deciding_acls)

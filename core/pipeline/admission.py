@@ -353,7 +353,8 @@ class Admission:
             return admitted  # the audit entries of cached reads have no effects
         if not (route.path_spec.caseless or any(one.deciding is None or one.deciding.conditional for one in decisions)):
             is_plain = not outcome.effects and operation is not Operation.LIST  # a list path is itself a folder
-            same_for_siblings = is_plain and decisions[0].same_for_siblings and self.router.same_for_siblings(route)
+            is_uniform = is_plain and all(decision.same_for_siblings for decision in decisions)
+            same_for_siblings = is_uniform and self.router.same_for_siblings(route)
             if route.spec.read_batch is not None:
                 await self._cache_for_batches(admitted, route.spec.read_batch, same_for_siblings=same_for_siblings)
             else:

@@ -6,7 +6,7 @@ Each such operation (an effect) has one canonical path, whose rules are checked 
 import asyncio
 import dataclasses
 import itertools
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from functools import partial
 
@@ -25,7 +25,7 @@ from holdfast.core.plugin.internal.substitution import Substitution
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.effects import describe_denial, has_same_conditions, matched_by_wildcard
-from holdfast.core.policy.evaluation import Evaluator, FilteredList, Outcome, policy_path
+from holdfast.core.policy.evaluation import Decider, Evaluator, FilteredList, Outcome, policy_path
 from holdfast.core.policy.parameters import implied_denial
 from holdfast.core.request import Operation, Request
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
@@ -63,14 +63,11 @@ class EffectGuard:
         except NotFound:  # a replication filter excludes the namespace
             table = MountTable({})
 
-        def decide(access: AccessRequest) -> Awaitable[Decision]:
-            return self.policy.decide(target.txn, token, msgspec.structs.replace(access, path=prefix + access.path))
-
+        deciders: list[Decider] = [partial(self.policy.decide, target.txn, one) for one in (token, *token.ceilings)]
+        if (decisions := target.call.decisions) is not None:
+            deciders = [partial(_decide_and_record, decider, decisions) for decider in deciders]
         match = partial(self._match, table, scope)
-        evaluator = Evaluator(decide=decide, match=match, prefix=prefix, vault_mode=target.vault_mode)
-        if target.call.decisions is None:
-            return evaluator
-        return msgspec.structs.replace(evaluator, decide=partial(_decide_and_record, evaluator, target.call.decisions))
+        return Evaluator(deciders=tuple(deciders), match=match, prefix=prefix, vault_mode=target.vault_mode)
 
     async def enforce(self, target: Target, found: MatchedPath, outcome: Outcome) -> None:
         """Audit an outcome's effects. Raise PermissionDenied if a policy or a network rule denies one of them."""
@@ -94,18 +91,22 @@ class EffectGuard:
         own_path = (route.mount_path + route.path).removesuffix("/")
         access = access_request(request, own_path, request.operation, self.runtime.now())
         access = msgspec.structs.replace(access, data={})
-        own = await evaluator.decide(access)
-        if matched_by_wildcard(route, own, evaluator.prefix) is not None:
-            if effect.check is Check.NAMED:
+        is_checked = False
+        for one in evaluator.split(is_caseless=route.path_spec.caseless):
+            own = await one.decide(access)
+            by_wildcard = matched_by_wildcard(route, own, evaluator.prefix) is not None
+            if by_wildcard and effect.check is Check.NAMED:
                 return "the rule that grants the request does not name its path"
-            effect = dataclasses.replace(effect, by_wildcard=True)
-        elif effect.check in (Check.WILDCARD, Check.NAMED):
-            return ""
-        if audit and path != route.mount_path + route.path:
-            routed.target.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
-        decision = await evaluator.decide_effect(route, access, effect, own)
-        detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
-        return describe_denial(effect, detail) or await self._network_denial(routed.target, route, effect, report=audit)
+            if not by_wildcard and effect.check in (Check.WILDCARD, Check.NAMED):
+                continue
+            if audit and not is_checked and path != route.mount_path + route.path:
+                routed.target.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
+            is_checked = True
+            checked = dataclasses.replace(effect, by_wildcard=True) if by_wildcard else effect
+            decision = await one.decide_effect(route, access, checked, own)
+            if decision is not None and not decision.allowed:
+                return describe_denial(checked, decision.detail or "the token's policies deny it")
+        return await self._network_denial(routed.target, route, effect, report=audit) if is_checked else ""
 
     async def substitution_denial(self, routed: RoutedRequest, substitution: Substitution) -> str:
         """Return why the caller may not send its request with a substitution, or "" if it may.
@@ -129,8 +130,9 @@ class EffectGuard:
         if outcome.is_denied:
             return outcome.decision.detail or "the token's policies deny it"
         if awaited := [decision for decision in outcome.decisions if not decision.allowed]:
-            met = await evaluator.decide(msgspec.structs.replace(own, sudo=route.path_spec.sudo))
-            if not all(has_same_conditions(decision, met) for decision in awaited):
+            query = msgspec.structs.replace(own, sudo=route.path_spec.sudo)
+            met = [await one.decide(query) for one in evaluator.split()]
+            if not all(any(has_same_conditions(decision, one) for one in met) for decision in awaited):
                 return outcome.decision.detail
         for rule in filter(None, (decision.deciding for decision in outcome.decisions)):
             if detail := implied_denial(substitution.implied, rule.allowed, rule.denied, route.spec.fields):
@@ -240,8 +242,8 @@ class EffectGuard:
             return None
 
 
-async def _decide_and_record(evaluator: Evaluator, decisions: list[Decision], access: AccessRequest) -> Decision:
-    decision = await evaluator.decide(access)
+async def _decide_and_record(decider: Decider, decisions: list[Decision], access: AccessRequest) -> Decision:
+    decision = await decider(access)
     decisions.append(decision)
     return decision
 

@@ -1,8 +1,9 @@
 """Evaluates a set of policies for a request and explains the decision.
 
 Rules from several policies on the same pattern are merged: capabilities and parameters add up, the smaller wrapping
-limit wins, and one `deny` overrides everything. Only the most specific matching pattern then applies. The semantics
-follow Vault's vault/acl.go; `tests/support/models/naive_policy.py` is a slow reference implementation.
+limit wins, and one `deny` overrides everything. The most specific matching pattern decides, as in Vault's vault/acl.go.
+A denial that matches then overrules it, unless it is an exception to that denial (`common/policy_denials.py`).
+`tests/support/models/naive_policy.py` is a slow reference implementation.
 """
 
 import copy
@@ -16,12 +17,15 @@ from typing import Any, Protocol
 
 import msgspec
 
-from holdfast.core.identity_templates import Subject, UnsafePattern
+from holdfast.common.policy_denials import is_exception, on_data_route, protects_secret
+from holdfast.common.policy_patterns import lowercase_below, overlaps, priority
+from holdfast.core.identity_templates import Subject, UnresolvedPattern, UnsafePattern
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy.conditions import DETAILS, Conditions, Factor, UnmetCondition
+from holdfast.core.policy.denials import Denial, Denials
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.parameters import parameter_denial
-from holdfast.core.policy.patterns import Trie, overlaps, priority
+from holdfast.core.policy.patterns import Trie
 from holdfast.core.policy.rules import NO_NAMES, Allowed, Capability, Rule
 from holdfast.core.request import Operation
 from holdfast.core.tokens import AuthenticatedToken
@@ -68,6 +72,12 @@ _LITERAL_END = re.compile(r"[{+*]")
 _POLICY_WEIGHT = 8
 """The cost of looking a path up in one policy, in pattern segments."""
 
+_DENIES_ALL = "the rule denies all access to this path"
+_DENIES_CHANGES = (
+    "the rule denies the secret's data, which also protects the secret from changes: to allow this one, grant its path"
+    " at least as specifically as the denial"
+)
+
 
 class Reason(enum.StrEnum):
     """Why the policies allowed or denied a request."""
@@ -93,6 +103,10 @@ class AccessRequest(msgspec.Struct, frozen=True):
     is_approved: the request has passed MFA and obtained its approvals.
     fields: the declarations of the parameters, by which other spellings of a value are recognized.
     indirect: `data` was derived from a request on another route, so its spelling is not the client's.
+    kv_depth: for a secret or folder in a KV version 2 mount, the number of segments before the route; otherwise 0.
+    caseless_depth: if not 0, the path and all patterns are compared in lower case after this many segments.
+
+    `Evaluator` sets the last two from the path's route.
     """
 
     path: str
@@ -105,6 +119,16 @@ class AccessRequest(msgspec.Struct, frozen=True):
     is_approved: bool = False
     fields: Mapping[str, Field] = {}
     indirect: bool = False
+    kv_depth: int = 0
+    caseless_depth: int = 0
+
+    @property
+    def data_path(self) -> str:
+        """For a change to a KV secret by another route than `data/`, the secret's path there. Otherwise ""."""
+        if not self.kv_depth or self.indirect or not self.operation.writes:
+            return ""
+        path = on_data_route(self.path, self.kv_depth)
+        return "" if path == self.path else path
 
     def __repr__(self) -> str:
         return f"<AccessRequest {self.operation}>"
@@ -112,10 +136,11 @@ class AccessRequest(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A rule and the name of the policy that contains it."""
+    """A rule and the name of the policy that contains it. allows_slashes: in the values of its template."""
 
     policy: str
     rule: Rule
+    allows_slashes: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +160,8 @@ class MergedRules:
     """The globs of the events that `subscribe` grants."""
     list_filters: tuple[ListFilter, ...] = ()
     """That of the first rule that has one, as in OpenBao, and that of the ceiling. An entry must pass both."""
+    empty_key: str = ""
+    """A restriction that one of the rules has without a value."""
 
     @property
     def conditional(self) -> bool:
@@ -154,6 +181,8 @@ class Decision:
     considered: all matching patterns, most specific first. The first is `deciding`.
     same_for_siblings: the same rules apply to all sibling paths.
     factors: the approvals that the deciding rules require for this access, whether or not it has them.
+    denials: the denials that apply. The first is `deciding`.
+    overruled: the decision of the most specific rule, if a denial or an empty restriction has replaced it.
     """
 
     reason: Reason
@@ -163,6 +192,8 @@ class Decision:
     considered: tuple[MergedRules, ...] = field(default=(), repr=False)
     same_for_siblings: bool = field(default=False, repr=False)
     factors: tuple[Factor, ...] = field(default=(), repr=False)
+    denials: tuple[MergedRules, ...] = field(default=(), repr=False)
+    overruled: Decision | None = field(default=None, repr=False)
 
     @property
     def allowed(self) -> bool:
@@ -182,7 +213,7 @@ class Decision:
         )
 
 
-Filled = tuple[str | UnsafePattern | None, ...]
+Filled = tuple[str | UnsafePattern | UnresolvedPattern | None, ...]
 """The templated patterns of some policies, rendered for one subject; None for a pattern that cannot be rendered."""
 
 
@@ -190,23 +221,28 @@ class Acl:
     """The compiled rules of a set of policies. Immutable.
 
     Each policy is compiled once. `union` combines compiled policies without compiling them again: their rules for one
-    pattern are merged when a path matches it. Templated rules match nothing until `filled` renders them for a subject.
+    pattern are merged when a path matches it. Templated grants match nothing until `filled` renders them for a subject.
+    Until then, templated denials are in `_unresolved`, where they match any value.
 
     A rule that is rendered with an unsafe value goes only into `_ceiling`, the rules as Vault would render them. A
     request must then be allowed both with and without those rules.
 
     weight: the worst-case cost of evaluating one path, in pattern segments. Patterns without a `+` are nearly free.
+    folding_weight: the further cost of a caseless request, which is the number of patterns with upper case.
     unfilled: the templated rules that are not rendered, or whose grant is void because of an unsafe value.
     vault_mode: routes require the same capabilities as in Vault.
-    is_loose: lists have Vault's precedence, and a template's value may contain "/".
+    is_loose: lists have Vault's precedence.
     """
 
     __slots__ = (
         "__weakref__",
         "_ceiling",
+        "_denials",
         "_parts",
         "_template_prefixes",
         "_templated",
+        "_unresolved",
+        "folding_weight",
         "has_list_filters",
         "is_loose",
         "unfilled",
@@ -214,17 +250,30 @@ class Acl:
         "weight",
     )
 
-    def __init__(self, policies: Mapping[str, Sequence[Rule]]) -> None:
-        sources = [Source(name, rule) for name, rules in policies.items() for rule in rules]
+    def __init__(self, policies: Mapping[str, Sequence[Rule]], *, allows_slashes: bool = False) -> None:
+        sources = [Source(name, rule, allows_slashes) for name, rules in policies.items() for rule in rules]
         plain = [(source.rule.pattern, source) for source in sources if source.rule.template is None]
-        self._parts: tuple[_Compiled, ...] = (_Compiled(plain),) if plain else ()
         self._templated = self.unfilled = tuple(source for source in sources if source.rule.template is not None)
-        self._template_prefixes = tuple(_LITERAL_END.split(source.rule.pattern, 1)[0] for source in self._templated)
-        self._ceiling: Acl | None = None
+        self._template_prefixes = tuple(map(_find_literal_prefix, self._templated))
         self.vault_mode = False
         self.is_loose = False
         self.has_list_filters = any(source.rule.list_filter for source in sources)
-        self.weight = sum(part.weight for part in self._parts)
+        self._assemble(_compile(plain), _compile_unresolved(self.fill(None), self._templated), None)
+
+    def _assemble(self, parts: tuple[_Compiled, ...], unresolved: tuple[_Compiled, ...], ceiling: Acl | None) -> None:
+        """Set the compiled rules of a new instance, and what follows from them."""
+        self._parts = parts
+        self._unresolved = unresolved
+        self._ceiling = ceiling
+        denying = (*(ceiling or self)._parts, *unresolved)  # noqa: SLF001
+        self._denials = tuple(part.denials for part in denying if part.denials is not None)
+        self.weight: int = sum(part.weight for part in (*parts, *unresolved)) + (ceiling.weight if ceiling else 0)
+        self.folding_weight = sum(len(part.mixed_case) for part in denying)
+
+    def _with_rules(self, parts: tuple[_Compiled, ...], unresolved: tuple[_Compiled, ...], ceiling: Acl | None) -> Acl:
+        acl = copy.copy(self)
+        acl._assemble(parts, unresolved, ceiling)  # noqa: SLF001
+        return acl
 
     @classmethod
     def union(cls, acls: Sequence[Acl], *, vault_mode: bool = False, strict: bool = False) -> Acl:
@@ -232,17 +281,22 @@ class Acl:
         union = cls({})
         union.vault_mode = vault_mode
         union.is_loose = vault_mode and not strict
-        union._parts = tuple(part for acl in acls for part in acl._parts)  # noqa: SLF001
         union._templated = union.unfilled = tuple(source for acl in acls for source in acl.unfilled)
         union._template_prefixes = tuple(prefix for acl in acls for prefix in acl._template_prefixes)  # noqa: SLF001
         union.has_list_filters = any(acl.has_list_filters for acl in acls)
-        union.weight = sum(acl.weight for acl in acls)
+        parts = tuple(part for acl in acls for part in acl._parts)  # noqa: SLF001
+        union._assemble(parts, tuple(part for acl in acls for part in acl._unresolved), None)  # noqa: SLF001
         return union
 
-    def depends_on_subject(self, path: str) -> bool:
-        """Return whether a templated rule might match a path or one of its siblings, for any subject."""
-        folder = path[: path.rfind("/", 0, -1) + 1]
-        return any(folder.startswith(prefix) or prefix.startswith(folder) for prefix in self._template_prefixes)
+    def depends_on_subject(self, access: AccessRequest) -> bool:
+        """Return whether a templated rule might decide an access, or that to a sibling path, for any subject."""
+        if access.caseless_depth:
+            return bool(self._templated)
+        for path in filter(None, (access.path, access.data_path)):
+            folder = path[: path.rfind("/", 0, -1) + 1]
+            if any(folder.startswith(prefix) or prefix.startswith(folder) for prefix in self._template_prefixes):
+                return True
+        return False
 
     def fill(self, subject: Subject | None, *, outside: str = "") -> Filled:
         """Render the templated patterns for a subject. The result is empty if there are none.
@@ -250,31 +304,24 @@ class Acl:
         outside: omit the patterns that can only match below this prefix.
         """
         return tuple(
-            None
-            if outside and prefix.startswith(outside)
-            else source.rule.template.render(subject, slashes=self.is_loose)
+            None if outside and prefix.startswith(outside) else _render(source, subject)
             for source, prefix in zip(self._templated, self._template_prefixes, strict=True)
-            if source.rule.template
         )
 
     def filled(self, patterns: Filled) -> Acl:
         """Return a copy that includes the rendered patterns from `fill`."""
-        if not any(patterns):
+        if not (any(patterns) or self._unresolved):
             return self
-        acl, pairs = copy.copy(self), list(zip(patterns, self._templated, strict=True))
-        rendered = _Compiled((pattern, source) for pattern, source in pairs if isinstance(pattern, str))
-        acl._parts += (rendered,)  # noqa: SLF001
-        acl.weight += rendered.weight
+        pairs = list(zip(patterns, self._templated, strict=True))
+        parts = self._parts + _compile([(pattern, source) for pattern, source in pairs if isinstance(pattern, str)])
+        unsafe = [(pattern.pattern, source) for pattern, source in pairs if isinstance(pattern, UnsafePattern)]
+        ceiling = self._with_rules(parts + _compile(unsafe), (), None) if unsafe else None
+        acl = self._with_rules(parts, _compile_unresolved(patterns, self._templated), ceiling)
         acl.unfilled = tuple(
             source
             for pattern, source in pairs
             if pattern is None or not (isinstance(pattern, str) or Capability.DENY in source.rule.capabilities)
         )
-        if unsafe := [(pattern.pattern, source) for pattern, source in pairs if isinstance(pattern, UnsafePattern)]:
-            ceiling, restricting = copy.copy(acl), _Compiled(unsafe)
-            ceiling._parts += (restricting,)  # noqa: SLF001
-            acl._ceiling = ceiling  # noqa: SLF001
-            acl.weight += ceiling.weight + restricting.weight
         return acl
 
     def of(self, subject: Subject | None) -> Acl:
@@ -283,20 +330,76 @@ class Acl:
 
     def decide(self, access: AccessRequest) -> Decision:
         """Return whether the rules allow the access, and why."""
+        if depth := access.caseless_depth:
+            folded = msgspec.structs.replace(access, path=lowercase_below(access.path, depth), caseless_depth=0)
+            return self._fold(depth).decide(folded)
         considered = self._matching(access.path, access.operation)
+        decision = self._decide_by_precedence(access, considered)
+        if self._denials:
+            decision = self._apply_denials(access, decision)
+        if considered and considered[0].empty_key and not decision.denials:
+            detail = f"the rule's {considered[0].empty_key} is empty: give it a value, or remove it"
+            return replace(decision, reason=Reason.DENIED, missing=None, detail=detail, overruled=decision)
+        return decision
+
+    def _decide_by_precedence(self, access: AccessRequest, considered: tuple[MergedRules, ...]) -> Decision:
         if not considered:
             return Decision(Reason.NO_RULE, detail="no rule in the token's policies matches the path")
         granted = considered[0]
         reason, missing, detail = _evaluate(granted, access)
-        same = access.operation is not Operation.LIST and self.same_for_siblings(access.path)
+        same = (
+            access.operation is not Operation.LIST
+            and self.same_for_siblings(access.path, access.kv_depth)
+            and not (self._denials and access.data_path)
+        )
         return Decision(reason, missing, detail, granted, considered, same, factors=_required_factors(granted, access))
 
-    def capabilities(self, path: str) -> frozenset[Capability]:
-        """Return the capabilities on a path, as in Vault's sys/capabilities: only DENY if it is denied or no rule
-        matches.
+    def _apply_denials(self, access: AccessRequest, decision: Decision) -> Decision:
+        """Return the decision of the most specific rule, or that of the denials that overrule it."""
+        matching = self._find_denials(access.path, access.operation, access.kv_depth)
+        denials = _without_exceptions(matching, decision.deciding, access.path)
+        detail = _DENIES_ALL
+        if not denials and decision.deciding is not None and (data_path := access.data_path):
+            denials = self._find_protection(data_path, decision.deciding, access.kv_depth)
+            detail = _DENIES_CHANGES
+        if not (matching or denials):
+            return decision
+        applying = _distinct(denial.rules for denial in denials)
+        considered = _distinct((*decision.considered, *(denial.rules for denial in matching)))
+        if decision.reason is Reason.DENIED and decision.deciding is not None:
+            return replace(decision, considered=considered, denials=_distinct((decision.deciding, *applying)))
+        decision = replace(decision, considered=considered)
+        if not applying:
+            return decision
+        considered = _distinct((applying[0], *considered))
+        return Decision(Reason.DENIED, None, detail, applying[0], considered, denials=applying, overruled=decision)
+
+    def _find_denials(self, path: str, operation: Operation, kv_depth: int) -> list[Denial[MergedRules]]:
+        """Return the denials that match a path, the most specific first. For a list, `a/` also matches as `a`."""
+        paths = (path, path[:-1]) if operation is Operation.LIST and path.endswith("/") else (path,)
+        found = [denial for index in self._denials for one in paths for denial in index.find(one, kv_depth)]
+        return sorted(found, key=lambda denial: priority(denial.pattern), reverse=True)
+
+    def _find_protection(self, data_path: str, grant: MergedRules, kv_depth: int) -> list[Denial[MergedRules]]:
+        """Return the denials of a secret's data that overrule the grant of another route that changes the secret."""
+        if not (matching := self._find_denials(data_path, Operation.READ, kv_depth)):
+            return []
+        deciding = next(iter(self._matching(data_path, Operation.READ)), None)
+        denials = _without_exceptions(matching, deciding, data_path)
+        return [denial for denial in denials if protects_secret(denial.pattern, grant.pattern, kv_depth)]
+
+    def _fold(self, depth: int) -> Acl:
+        """Return a copy that has each pattern in lower case after `depth` segments.
+
+        It also keeps the written patterns. Those with upper case there cannot match a path that is folded alike.
         """
-        considered = self._matching(path, Operation.LIST)  # as in Vault, a rule on `a` also covers `a/`
-        return (considered[0].capabilities if considered else frozenset()) or frozenset((Capability.DENY,))
+        if not self.folding_weight:
+            return self
+        parts, unresolved = (
+            (*compiled, *(folded for part in compiled for folded in part.fold(depth)))
+            for compiled in (self._parts, self._unresolved)
+        )
+        return self._with_rules(parts, unresolved, self._ceiling and self._ceiling._fold(depth))  # noqa: SLF001
 
     def reaches(self, prefix: str) -> bool:
         """Return whether a non-deny rule can match a path at or below a prefix that ends in "/"."""
@@ -350,10 +453,12 @@ class Acl:
         """Return the matching wildcard patterns."""
         return _by_pattern([match for part in self._parts_for(path) for match in part.trie.matches(path)])
 
-    def same_for_siblings(self, path: str) -> bool:
-        """Return whether the same rules apply to all siblings of a path that does not end in "/"."""
+    def same_for_siblings(self, path: str, kv_depth: int) -> bool:
+        """Return whether the same rules apply to reads of all siblings of a path that does not end in "/"."""
         parts = (self._ceiling or self)._parts_for(path)  # noqa: SLF001
-        return all(part.trie.same_for_siblings(path) for part in parts)
+        if not all(part.trie.same_for_siblings(path) for part in parts):
+            return False
+        return all(index.same_for_siblings(path, kv_depth) for index in self._denials)
 
     def _parts_for(self, path: str) -> Sequence[_Compiled]:
         """Return the policies that might match a path or its siblings, judging by its first segment."""
@@ -366,19 +471,80 @@ class Acl:
 
 
 class _Compiled:
-    """Rules indexed by pattern. roots: the first segments of all patterns; None if one of them has a wildcard."""
+    """Rules indexed by pattern.
 
-    __slots__ = ("granted", "roots", "trie", "weight")
+    roots: the first segments of all patterns; None if one of them has a wildcard.
+    denials: None if there are none.
+    mixed_case: the rules whose patterns have upper case.
+    """
 
-    def __init__(self, rules: Iterable[tuple[str, Source]]) -> None:
+    __slots__ = ("_folded", "denials", "granted", "mixed_case", "roots", "trie", "weight")
+
+    def __init__(self, rules: Sequence[tuple[str, Source]]) -> None:
         self.granted = _by_pattern((pattern, _single_rule(pattern, source)) for pattern, source in rules)
         segments = [pattern.split("/") for pattern in self.granted]
         roots = frozenset(names[0] for names in segments)
         self.roots = None if any(root == "+" or root.endswith("*") for root in roots) else roots
-        self.weight = _POLICY_WEIGHT + sum(len(names) for names in segments if "+" in names)
+        self.weight = _POLICY_WEIGHT + sum(len(names) for names in segments if _has_branch(names))
         self.trie: Trie[MergedRules] = Trie()
         for pattern, granted in self.granted.items():
             self.trie.add(pattern, granted)
+        denials = [pair for pair in self.granted.items() if Capability.DENY in pair[1].capabilities]
+        self.denials = Denials(denials) if denials else None
+        self.mixed_case = tuple(pair for pair in rules if pair[0] != pair[0].lower())
+        self._folded: dict[int, tuple[_Compiled, ...]] = {}
+
+    def fold(self, depth: int) -> tuple[_Compiled, ...]:
+        """Return the rules whose patterns have upper case after `depth` segments, with lower case there."""
+        if depth not in self._folded:
+            triples = ((lowercase_below(pattern, depth), pattern, source) for pattern, source in self.mixed_case)
+            self._folded[depth] = _compile([(lower, source) for lower, pattern, source in triples if lower != pattern])
+        return self._folded[depth]
+
+
+def _compile(rules: Sequence[tuple[str, Source]]) -> tuple[_Compiled, ...]:
+    return (_Compiled(rules),) if rules else ()
+
+
+def _compile_unresolved(patterns: Filled, sources: Sequence[Source]) -> tuple[_Compiled, ...]:
+    pairs = zip(patterns, sources, strict=True)
+    return _compile([(pattern.pattern, source) for pattern, source in pairs if isinstance(pattern, UnresolvedPattern)])
+
+
+def _has_branch(segments: Sequence[str]) -> bool:
+    """Return whether a pattern has a segment that is a wildcard for one segment, at least in a denial."""
+    return "+" in segments or any(not folder or "*" in folder for folder in segments[:-1])
+
+
+def _render(source: Source, subject: Subject | None) -> str | UnsafePattern | UnresolvedPattern | None:
+    template = source.rule.template
+    assert template is not None
+    rendered = template.render(subject, slashes=source.allows_slashes)
+    if rendered is None and Capability.DENY in source.rule.capabilities:
+        return template.render_unresolved(subject)
+    return rendered
+
+
+def _find_literal_prefix(source: Source) -> str:
+    """Return the text with which every path that a templated rule affects begins. A denial can affect other routes."""
+    return "" if Capability.DENY in source.rule.capabilities else _LITERAL_END.split(source.rule.pattern, 1)[0]
+
+
+def _without_exceptions(
+    denials: list[Denial[MergedRules]], deciding: MergedRules | None, path: str
+) -> list[Denial[MergedRules]]:
+    """Return the denials of a path to which its deciding rule is no exception."""
+    if deciding is None or Capability.DENY in deciding.capabilities:
+        return denials
+    return [denial for denial in denials if not is_exception(deciding.pattern, denial.pattern, path)]
+
+
+def _distinct(rules: Iterable[MergedRules]) -> tuple[MergedRules, ...]:
+    """Return the first rules for each pattern, in order."""
+    first: dict[str, MergedRules] = {}
+    for rule in rules:
+        first.setdefault(rule.pattern, rule)
+    return tuple(first.values())
 
 
 def decide_by_rule(decision: Decision, rule: MergedRules, access: AccessRequest) -> Decision:
@@ -395,7 +561,7 @@ def _required_factors(granted: MergedRules, access: AccessRequest) -> tuple[Fact
 
 def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capability | None, str]:
     if Capability.DENY in granted.capabilities:
-        return Reason.DENIED, None, "the rule denies all access to this path"
+        return Reason.DENIED, None, _DENIES_ALL
     needed = _REQUIRED_CAPABILITY[access.operation]
     if needed not in granted.capabilities:
         return Reason.MISSING, needed, f'the rule does not grant the capability "{needed}"'
@@ -470,6 +636,7 @@ def _single_rule(pattern: str, source: Source) -> MergedRules:
         list_filters=() if rule.list_filter is None else (rule.list_filter,),
         conditions=() if rule.conditions is None else (rule.conditions,),
         event_types=rule.event_types or NO_NAMES,
+        empty_key=next(iter(rule.empty_keys), ""),
     )
 
 
@@ -487,6 +654,7 @@ def _limit(rule: MergedRules, limit: MergedRules) -> MergedRules:
         sources=sources,
         event_types=rule.event_types & limit.event_types,
         list_filters=(*rule.list_filters, *limit.list_filters),
+        empty_key=rule.empty_key or limit.empty_key,
     )
 
 
@@ -515,6 +683,7 @@ def _merge(rules: Sequence[MergedRules]) -> MergedRules:
         list_filters=next((rule.list_filters for rule in rules if rule.list_filters), ()),
         conditions=tuple(itertools.chain.from_iterable(rule.conditions for rule in rules)),
         event_types=frozenset[str]().union(*(rule.event_types for rule in rules)),
+        empty_key=max(rule.empty_key for rule in rules),
     )
 
 

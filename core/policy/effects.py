@@ -83,7 +83,12 @@ async def decide_effect(
     access = msgspec.structs.replace(access, data=effect.parameters, indirect=True, sudo=access.sudo and is_strict)
     if effect.check is Check.GRANTED:
         access = msgspec.structs.replace(access, wrap_s=None)  # this response is not what the rule wants wrapped
-    decision = await decide(access)
+
+    async def ask(query: AccessRequest) -> Decision:
+        decision = await decide(query)
+        return decision if is_strict or effect.check is Check.GRANTED else _find_applying(effect, decision, own)
+
+    decision = await ask(access)
     rule, implied = decision.deciding, effect.implied
     if is_strict and decision.reason in NOT_GRANTING:
         return decision
@@ -94,11 +99,11 @@ async def decide_effect(
         if effect.check is not Check.GRANTED:
             decision, implied = Decision(Reason.ALLOWED, deciding=rule), {**effect.parameters, **implied}
         elif effect.operation is operation:
-            decision = await decide(msgspec.structs.replace(access, is_approved=True))
+            decision = await ask(msgspec.structs.replace(access, is_approved=True))
     elif not (is_strict or effect.check is Check.GRANTED or _applies(effect, decision, own)):
         return _find_overridden_filter(effect, decision, own)
     elif effect.operation is operation and has_same_conditions(decision, own):
-        decision = await decide(msgspec.structs.replace(access, is_approved=True))
+        decision = await ask(msgspec.structs.replace(access, is_approved=True))
     if rule is not None and (detail := implied_denial(implied, rule.allowed, rule.denied, access.fields)):
         return Decision(Reason.PARAMETER, detail=detail, deciding=rule)
     return decision
@@ -116,6 +121,15 @@ def describe_denial(effect: EffectRequest, detail: str) -> str:
             " that too, or name the request's path in a rule"
         )
     return denial
+
+
+def _find_applying(effect: EffectRequest, decision: Decision, own: Decision) -> Decision:
+    """Return a canonical route's first denial that applies to a request, or else its most specific rule's decision.
+
+    A denial that does not apply must not hide another denial, or the restrictions of the rule that it overruled.
+    """
+    denials = [dataclasses.replace(decision, deciding=denial) for denial in decision.denials] or [decision]
+    return next((one for one in denials if _applies(effect, one, own)), decision.overruled or decision)
 
 
 def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:

@@ -1,6 +1,7 @@
 """`sys/policies/acl` manages policies; `sys/capabilities-*` and `sys/why-denied` evaluate them for a token."""
 
 import asyncio
+import dataclasses
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -9,16 +10,15 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
+from holdfast.common.kv_paths import KvPath
 from holdfast.core import tokens
-from holdfast.core.identity import cached_policies_of
+from holdfast.core.identity import with_identity
 from holdfast.core.identity.context import alias_mounts
-from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
+from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.mounts.vault_rights import needs_create
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
@@ -43,12 +43,12 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import POLICY, Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
-from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
-from holdfast.core.policy.kv_paths import find_kv_path, resolve_api_path
+from holdfast.core.policy.evaluation import Decider, Evaluator, access_in_vault_mode
+from holdfast.core.policy.kv_paths import locate_kv_path, resolve_api_path
 from holdfast.core.policy.lint import (
+    denied_empty_values,
     empty_restrictions,
-    listable_denied_folders,
+    find_errors,
     overridden_subscriptions,
     short_kv_paths,
     unmatchable_rules,
@@ -58,18 +58,22 @@ from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
     StoredPolicies,
+    allows_slashes,
     encode_policy,
     policy_name,
     policy_text,
+    store_allows_slashes,
 )
 from holdfast.core.policy.subscriptions import decide_events
 from holdfast.core.policy_names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.resolution import TokenName
+from holdfast.core.tokens.store import address_allowed
 from holdfast.core.vault_mode_setting import read_setting
-from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
+from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
+from holdfast.storage.view import View, transaction_of
 
 type _Match = Callable[[str, Operation], MatchedPath | None]
 
@@ -83,9 +87,15 @@ _PROBLEMS_MAX = 10
 
 _OUTSIDE = "a token has no access outside its namespace, which is {}: send the request to that namespace"
 
+_ENTITY_REJECTED = "the token's entity is disabled or deleted, so each of its requests is denied"
+
+_BY_CREATOR = "the token's own policies allow this request, but it is also bound by those of its creator"
+
 _TOKEN: dict[str, Field] = {
     "token": TokenName("Token whose capabilities are checked.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
 }
+
+_ALLOW_SLASHES = "allow_slashes_in_identity_templates"
 
 _TEXT: dict[str, Field] = {
     "policy": Text(
@@ -94,6 +104,10 @@ _TEXT: dict[str, Field] = {
         value_format=Format.MULTILINE,
     ),
     "rules": Text("Deprecated name for policy.", bytes_max=2 * TEXT_BYTES_MAX, deprecated="policy"),
+    _ALLOW_SLASHES: Boolean(
+        'Whether a value in one of the policy\'s identity templates may contain "/". Unchanged if omitted.',
+        default=None,
+    ),
 }
 
 _BUILT_IN = (DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY)
@@ -111,20 +125,12 @@ _LEGACY_EFFECTS = (
 FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
 
 
-def policy_mounts(
-    policies: StoredPolicies,
-    batch: BatchTokens,
-    find: FindPath | None = None,
-    transaction: Callable[[], Transaction] | None = None,
-) -> Sequence[SystemMount]:
-    """Return the system mounts for managing and evaluating ACL policies.
-
-    find: `Router.find`. transaction: reads the cluster's settings, for the warnings of a write.
-    """
+def policy_mounts(policies: StoredPolicies, batch: BatchTokens, find: FindPath | None = None) -> Sequence[SystemMount]:
+    """Return the system mounts for managing and evaluating ACL policies. find: `Router.find`."""
     queries = _CapabilityQueries(policies, batch, find)
     return [
-        SystemMount("sys/policies/acl/", _Policies(policies, transaction), Scope.shared),
-        SystemMount("sys/policy/", _Policies(policies, transaction, _LEGACY_EFFECTS), Scope.shared),
+        SystemMount("sys/policies/acl/", _Policies(policies), Scope.shared),
+        SystemMount("sys/policy/", _Policies(policies, _LEGACY_EFFECTS), Scope.shared),
         *map(_single_path_mount, queries.paths()),
     ]
 
@@ -143,11 +149,8 @@ class _Policies:
     help = "ACL policies, which define what tokens may do."
     sole_routes = ("", "{name...}")
 
-    def __init__(
-        self, policies: StoredPolicies, transaction: Callable[[], Transaction] | None, effects: Sequence[Effect] = ()
-    ) -> None:
+    def __init__(self, policies: StoredPolicies, effects: Sequence[Effect] = ()) -> None:
         self._policies = policies
-        self._transaction = transaction
         self._effects = effects
 
     def paths(self) -> Sequence[PathSpec]:
@@ -178,32 +181,31 @@ class _Policies:
         if not text.strip():
             raise InvalidArgument("policy is required: provide the policy document", field="policy")
         rules = await self._policies.parse(text)
-        windows = [window for rule in rules if rule.conditions is not None for window in rule.conditions.windows]
-        if any(zone_of(window.zone) is None for window in windows):
-            raise InvalidArgument("allowed_times contains an unknown time zone", field="policy")
         accessors = await _mount_accessors(ctx, view) if any(rule.template for rule in rules) else set()
-        unmatchable = tuple(islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX))
-        if unmatchable and insecure.is_forbidden():
-            raise InvalidArgument(f"{insecure.FORBIDDEN}; {unmatchable[0]}", field="policy")
-        ignored = sorted({word for rule in rules for word in rule.ignored})
+        kv_paths = await _locate_kv_paths(ctx, view, rules)
+        async for rule in paced(rules):
+            if error := next(find_errors(rule, accessors, kv_paths[rule.pattern], kv_paths), None):
+                raise InvalidArgument(error, field="policy")
+        if (has_slashes := ctx.data[_ALLOW_SLASHES]) is None:  # Terraform's provider cannot send the parameter
+            has_slashes = await allows_slashes(view, name, await _stored_text(view, name) or "")
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
+        await store_allows_slashes(view, name, text, is_allowed=has_slashes)
+        unmatchable = islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX)
+        ignored = sorted({word for rule in rules for word in rule.ignored})
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
         unused += islice(overridden_subscriptions(rules).values(), _PROBLEMS_MAX)
         if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
-            find = partial(find_kv_path, await mount_table_in(view))
-            unused += islice(short_kv_paths(rules, accessors, find), _PROBLEMS_MAX)
-            unused += islice(empty_restrictions(rules), _PROBLEMS_MAX)
-            if self._transaction is not None and (await read_setting(self._transaction())).loosens_policies:
-                unused += islice(listable_denied_folders(rules).values(), _PROBLEMS_MAX)
+            unused += islice(short_kv_paths(rules, accessors, kv_paths.get), _PROBLEMS_MAX)
+            unused += islice(chain(empty_restrictions(rules), denied_empty_values(rules)), _PROBLEMS_MAX)
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
         """Report rules that can never match or that deny less than they appear to."""
         accessors = await _mount_accessors(ctx, view)
         for name in await _stored_names(view):
-            text = policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}")) or ""
+            text = await _stored_text(view, name) or ""
             if text == BLOCKING_TEXT:
                 problem = "the import could not translate this policy, so its tokens are denied every request"
                 yield Finding(name, problem, "write the policy again", invalid=True)
@@ -216,7 +218,9 @@ def diagnose_rules(path: str, rules: Sequence[Rule], accessors: set[str]) -> Ite
     """Yield the findings of one policy. accessors: those of the auth methods that its templates may name."""
     for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
         yield Finding(path, problem, "correct or remove the rule", invalid=True)
-    for problem in islice(chain(weak_restrictions(rules), empty_restrictions(rules)), _PROBLEMS_MAX):
+    for problem in islice(empty_restrictions(rules), _PROBLEMS_MAX):
+        yield Finding(path, problem, "correct or remove the rule")
+    for problem in islice(chain(weak_restrictions(rules), denied_empty_values(rules)), _PROBLEMS_MAX):
         yield Finding(path, problem, "check that the rule denies what you intend")
     for problem in islice(overridden_subscriptions(rules).values(), _PROBLEMS_MAX):
         yield Finding(path, problem, "check that no subscriber needs these events")
@@ -225,6 +229,18 @@ def diagnose_rules(path: str, rules: Sequence[Rule], accessors: set[str]) -> Ite
 async def _mount_accessors(ctx: HandlerContext, view: StorageView) -> set[str]:
     mounts = (await alias_mounts(ctx, view)).mounts
     return {mount.accessor for mount in mounts.values()}
+
+
+async def _locate_kv_paths(ctx: HandlerContext, view: StorageView, rules: Sequence[Rule]) -> dict[str, KvPath | None]:
+    """Return the place of each rule's pattern in a KV version 2 mount, or None."""
+    if not isinstance(view, View):  # there are no mounts outside a node
+        return dict.fromkeys(rule.pattern for rule in rules)
+    txn = transaction_of(view)
+    return {rule.pattern: await locate_kv_path(txn, ctx.scope, rule.pattern) async for rule in paced(rules)}
+
+
+async def _stored_text(view: StorageView, name: str) -> str | None:
+    return policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}"))
 
 
 async def _stored_names(view: StorageView) -> list[str]:
@@ -243,10 +259,11 @@ async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     name = policy_name(ctx.fields["name"].lower())
-    text = "" if name == ROOT_POLICY else policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}"))
+    text = "" if name == ROOT_POLICY else await _stored_text(view, name)
     if text is None:
         raise NotFound("no such policy: see sys/policies/acl")
-    return Response(data={"name": name, "policy": text, "rules": text})
+    slashes = {_ALLOW_SLASHES: True} if await allows_slashes(view, name, text) else {}
+    return Response(data={"name": name, "policy": text, "rules": text} | slashes)
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
@@ -255,20 +272,17 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(f"the policy {name} cannot be deleted", field="name")
     if await view.get(f"{POLICY_FOLDER}/{name}") is not None:
         view.delete(f"{POLICY_FOLDER}/{name}")
+        await store_allows_slashes(view, name, "", is_allowed=False)
     return Response()
 
 
 @dataclass(frozen=True)
 class _PolicyHolder:
-    """The holder of the policies being evaluated. token_policies: those attached to the token itself."""
+    """A token whose access is explained, or policies that stand for one."""
 
-    scope: Scope
-    token_policies: tuple[str, ...]
-    identity: EntityPolicies | None
-
-    @property
-    def policies(self) -> tuple[str, ...]:
-        return tuple(sorted({*self.token_policies, *(() if self.identity is None else self.identity.policies)}))
+    token: AuthenticatedToken
+    rejection: str = ""
+    """Why each of its requests is rejected: its entity is disabled or deleted."""
 
 
 class _CapabilityQueries:
@@ -308,7 +322,7 @@ class _CapabilityQueries:
             ),
             "parameters": Object("Parameters of the denied request."),
             "wrap_ttl": Duration("Wrapping TTL of the denied request."),
-            "remote_address": Text("Client IP address of the denied request, for rules with bound_cidrs."),
+            "remote_address": Text("Client IP address of the denied request, for rules and tokens with bound_cidrs."),
         }
         of_own = {
             **queries,
@@ -341,10 +355,8 @@ class _CapabilityQueries:
         )
 
     async def _own(self, ctx: HandlerContext, view: StorageView) -> Response:
-        caller = ctx.caller
-        return await self._capabilities(
-            ctx, view, await _load_holder(view, caller.scope, caller.token_policies, caller.entity_id)
-        )
+        token = AuthenticatedToken(ctx.caller.token_hash, ctx.caller.token, ctx.caller.scope)
+        return await self._capabilities(ctx, view, _PolicyHolder(await with_identity(_tree(view), token)))
 
     async def _of_token(self, ctx: HandlerContext, view: StorageView) -> Response:
         token, token_store = ctx.data["token"], _tree(view).view(tokens_prefix(ctx.scope))
@@ -363,30 +375,29 @@ class _CapabilityQueries:
             raise InvalidArgument("paths is required: provide at least one path", field="paths")
         withheld = {}
         within = {path: own async for path in paced(paths) if (own := _in_served_namespace(ctx, path)) is not None}
-        if ROOT_POLICY in holder.policies:
+        token = holder.token
+        result: dict[str, Sequence[str]] = {path: [Capability.DENY] for path in paths}
+        if ROOT_POLICY in token.policies and not holder.rejection:
             result = {path: [ROOT_POLICY] for path in paths}
-        else:
-            acl = await self._acl(view, holder)
-            below = ctx.scope.path.removeprefix(holder.scope.path)
-
-            def capabilities() -> dict[str, frozenset[Capability]]:
-                return {path: acl.capabilities(below + own) for path, own in within.items()}
-
-            result = {path: [Capability.DENY] for path in paths}
-            async for path, listed in paced((await self._policies.ask(acl, capabilities, times=len(paths))).items()):
-                child, inner, match = await self._locate(view, ctx.scope, within[path])
-                if void := await self._evaluator(acl, match, below + child).withheld_capabilities(inner, listed):
+        elif not holder.rejection:
+            below = ctx.scope.path.removeprefix(token.scope.path)
+            vault_mode = (await read_setting(_tree(view))).enabled
+            async for path, own in paced(within.items()):
+                child, inner, match = await self._locate(view, ctx.scope, own)
+                evaluator = self._evaluator(view, token, match, below + child, vault_mode=vault_mode)
+                listed, void = await evaluator.list_capabilities(inner)
+                if void:
                     withheld[path] = sorted(void)
                 result[path] = sorted(listed - void or {Capability.DENY})
         data: dict[str, Any] = {**result}
         if len(paths) == 1:
             data["capabilities"] = result[paths[0]]  # as Vault does for a single path
         if ctx.data["sources"]:
-            data["policy_sources"] = _sources(holder)
+            data["policy_sources"] = _sources(token)
             if withheld:
                 data["withheld_capabilities"] = withheld
         warnings = () if within.keys() == result.keys() else (_OUTSIDE.format(ctx.scope.path),)
-        return Response(data=data, warnings=warnings)
+        return Response(data=data, warnings=(*warnings, *filter(None, (holder.rejection,))))
 
     async def _why_denied(self, ctx: HandlerContext, view: StorageView) -> Response:
         requested = ctx.data["operation"] or "read"
@@ -399,17 +410,28 @@ class _CapabilityQueries:
             if ctx.moved_from is not None:
                 notes.append(f"the paths are relative to the token's namespace, which is {ctx.scope.path or 'root'}")
         names = ctx.data["policies"]
-        holder = None if names else await _holder_by_accessor(ctx, view)
+        holder = _assume_holder(ctx, names) if names else await _holder_by_accessor(ctx, view)
+        token = holder.token
+        address = ctx.data["remote_address"]
+        client = f"[{address}]:0" if ":" in address else f"{address}:0"
+        networks = ", ".join(token.entry.bound_cidrs)
+        if networks and not address:
+            notes.append(f"the token works only from {networks}: give the client's address to check that")
         summary: dict[str, Any] = {"path": path, "operation": str(requested)}
         if notes:
             summary["notes"] = notes
-        summary["policies"] = list(holder.policies) if holder is not None else list(names)
-        if holder is not None:
-            summary["policy_sources"] = _sources(holder)
+        summary["policies"] = list(token.policies)
+        if not names:
+            summary["policy_sources"] = _sources(token)
+        if address and not address_allowed(token.entry, client):
+            detail = f"the token works only from {networks} (bound_cidrs)"
+            return Response(data=summary | {"allowed": False, "reason": "token_network", "detail": detail})
+        if holder.rejection:
+            return Response(data=summary | {"allowed": False, "reason": "entity", "detail": holder.rejection})
         if within is None:
             detail = _OUTSIDE.format(ctx.scope.path)
             return Response(data=summary | {"allowed": False, "reason": "namespace", "detail": detail})
-        if ROOT_POLICY in summary["policies"]:
+        if ROOT_POLICY in token.policies:
             return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
         child, inner, match = await self._locate(view, ctx.scope, path)
         access = AccessRequest(
@@ -417,24 +439,29 @@ class _CapabilityQueries:
             operation,
             ctx.data["parameters"] or {},
             wrap_s=ctx.data["wrap_ttl"],
-            address=f"{ctx.data['remote_address']}:0",
+            address=client,
             now=ctx.now,
         )
-        stored = _tree(view).view(policy_prefix(ctx.scope if holder is None else holder.scope))
+        stored = _tree(view).view(policy_prefix(token.scope))
         summary["missing_policies"] = [
-            name for name in summary["policies"] if policy_text(name, await stored.get(name)) is None
+            name for name in token.policies if policy_text(name, await stored.get(name)) is None
         ]
-        if holder is None:
-            acl = await self._policies.acl(_tree(view), ctx.scope, names)
-        else:
-            acl = await self._acl(view, holder)
+        acl = await self._policies.acl(_tree(view), token.scope, token.policies, token.caller.facts)
+        evaluator = self._evaluator(view, token, match, child, vault_mode=acl.vault_mode)
         if requested == Capability.SUBSCRIBE:
-            decision = await decide_events(self._evaluator(acl, match, child), access)
+            decision = await decide_events(evaluator, access)
             return Response(data=summary | _explain_events(decision, acl) | {"deciding_path": child + inner})
-        outcome = await self._evaluator(acl, match, child).explain(access)
-        if not (outcome.decision.allowed or acl.vault_mode):
-            in_vault_mode = await self._acl_in_vault_mode(view, ctx.scope, summary["policies"], holder)
-            if note := await self._explain_vault_mode(in_vault_mode, match, access, child):
+        outcome = await evaluator.explain(access)
+        if (
+            not outcome.decision.allowed
+            and token.ceilings
+            and (await next(evaluator.split()).explain(access)).decision.allowed
+        ):
+            summary["notes"] = [*notes, _BY_CREATOR]
+        elif not (outcome.decision.allowed or acl.vault_mode):
+            deciders = [await self._decider_in_vault_mode(view, one) for one in (token, *token.ceilings)]
+            in_vault_mode = replace(evaluator, deciders=tuple(deciders), vault_mode=True)
+            if note := await self._explain_vault_mode(in_vault_mode, access):
                 summary["notes"] = [*notes, f"{note}: see `holdfast operator vault-mode`"]
                 summary["allowed_in_vault_mode"] = True
         return Response(
@@ -443,24 +470,19 @@ class _CapabilityQueries:
             | {"deciding_path": child + outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
         )
 
-    async def _acl_in_vault_mode(
-        self, view: StorageView, scope: Scope, names: Sequence[str], holder: _PolicyHolder | None
-    ) -> Acl:
-        stored = await self._policies.acl(_tree(view), scope if holder is None else holder.scope, names)
+    async def _decider_in_vault_mode(self, view: StorageView, token: AuthenticatedToken) -> Decider:
+        stored = await self._policies.acl(_tree(view), token.scope, token.policies)
         acl = Acl.union([stored], vault_mode=True, strict=(await read_setting(_tree(view))).strict_rules)
-        if holder is None or holder.identity is None:
-            return acl
-        return await self._policies.render(acl, partial(acl.fill, holder.identity.subject))
+        return partial(self._policies.apply, await self._policies.render(acl, partial(acl.fill, token.caller.facts)))
 
-    async def _explain_vault_mode(self, acl: Acl, match: _Match, access: AccessRequest, child: str) -> str:
+    async def _explain_vault_mode(self, evaluator: Evaluator, access: AccessRequest) -> str:
         """Return a note if Vault mode would allow a request that is denied without it, and otherwise ""."""
 
         async def allows(query: AccessRequest) -> bool:
-            outcome = await self._evaluator(acl, match, child).explain(query)
-            return outcome.decision.allowed
+            return (await evaluator.explain(query)).decision.allowed
 
         note = "Vault mode is off, and would allow this request"
-        found = match(access.path, access.operation)
+        found = evaluator.match(access.path, access.operation)
         if await allows(access_in_vault_mode(found, access)):
             return note
         if (
@@ -479,12 +501,11 @@ class _CapabilityQueries:
         match = partial(self._match, await mount_table(_tree(view), place.scope), place.scope)
         return place.scope.path.removeprefix(scope.path), place.path, match
 
-    def _evaluator(self, acl: Acl, match: _Match, prefix: str) -> Evaluator:
-        decide = partial(self._decide, acl, prefix)
-        return Evaluator(decide=decide, match=match, prefix=prefix, vault_mode=acl.vault_mode)
-
-    async def _decide(self, acl: Acl, prefix: str, access: AccessRequest) -> Decision:
-        return await self._policies.ask(acl, acl.decide, replace(access, path=prefix + access.path))
+    def _evaluator(
+        self, view: StorageView, token: AuthenticatedToken, match: _Match, prefix: str, *, vault_mode: bool
+    ) -> Evaluator:
+        deciders = tuple(partial(self._policies.decide, _tree(view), one) for one in (token, *token.ceilings))
+        return Evaluator(deciders=deciders, match=match, prefix=prefix, vault_mode=vault_mode)
 
     def _match(self, table: MountTable, scope: Scope, path: str, operation: Operation) -> MatchedPath | None:
         """Return the route of a path, or None if this namespace has no such route."""
@@ -492,10 +513,6 @@ class _CapabilityQueries:
             return None if self._find is None else self._find(table, path, operation, scope)
         except InvalidArgument, NotFound, Unimplemented:
             return None
-
-    async def _acl(self, view: StorageView, holder: _PolicyHolder) -> Acl:
-        subject = None if holder.identity is None else holder.identity.subject
-        return await self._policies.acl(_tree(view), holder.scope, holder.policies, subject)
 
 
 def _query_path(
@@ -511,12 +528,12 @@ def _in_served_namespace(ctx: HandlerContext, path: str) -> str | None:
     return full_path.removeprefix(ctx.scope.path) if full_path.startswith(ctx.scope.path) else None
 
 
-def _sources(holder: _PolicyHolder) -> dict[str, list[str]]:
+def _sources(token: AuthenticatedToken) -> dict[str, list[str]]:
     """Return the sources of each policy: "token", "entity", or "group " followed by the group's name."""
-    identity_sources = {} if holder.identity is None else holder.identity.sources
+    identity_sources = {} if token.identity is None else token.identity.sources
     return {
-        policy: [*(["token"] if policy in holder.token_policies else []), *identity_sources.get(policy, ())]
-        for policy in holder.policies
+        policy: [*(["token"] if policy in token.entry.policies else []), *identity_sources.get(policy, ())]
+        for policy in token.policies
     }
 
 
@@ -562,13 +579,16 @@ async def _holder_by_accessor(ctx: HandlerContext, view: StorageView) -> _Policy
 async def _holder(ctx: HandlerContext, view: StorageView, result: AuthenticatedToken | None) -> _PolicyHolder:
     if result is None:
         raise NotFound("no such token: it does not exist, has expired or was revoked")
-    return await _load_holder(view, ctx.scope, result.entry.policies, result.entry.entity_id)
+    token = dataclasses.replace(result, scope=ctx.scope)
+    try:
+        return _PolicyHolder(await with_identity(_tree(view), token))
+    except PermissionDenied:
+        return _PolicyHolder(token, _ENTITY_REJECTED)
 
 
-async def _load_holder(view: StorageView, scope: Scope, policies: tuple[str, ...], entity_id: str) -> _PolicyHolder:
-    """Return a holder's policies. Raises PermissionDenied if the entity is disabled or deleted."""
-    identity = await cached_policies_of(_tree(view), scope, entity_id) if entity_id else None
-    return _PolicyHolder(scope, policies, identity)
+def _assume_holder(ctx: HandlerContext, names: Sequence[str]) -> _PolicyHolder:
+    entry = replace(tokens.NOBODY.entry, policies=tuple(names))
+    return _PolicyHolder(AuthenticatedToken("", entry, ctx.scope))
 
 
 def _tree(view: StorageView) -> Transaction:

@@ -6,13 +6,14 @@ report it.
 
 import dataclasses
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
 import msgspec
 
 from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.kv_paths import SECRET_ROUTES
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.vault_rights import needs_sudo, vault_rights
@@ -30,6 +31,7 @@ from holdfast.core.policy.effects import (
     restricts_other_spelling,
 )
 from holdfast.core.policy.extensions import Extension
+from holdfast.core.policy.kv_paths import is_versioned_kv
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.rules import Capability
 from holdfast.core.request import Operation
@@ -40,6 +42,9 @@ NOT_GRANTED = (Reason.NO_RULE, Reason.MISSING)
 
 RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
 """Denials that MFA codes or an approval can resolve."""
+
+type Decider = Callable[[AccessRequest], Awaitable[Decision]]
+"""Applies one set of policies to one path, which is relative to the policies' namespace."""
 
 _OTHER_WRITE = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CREATE}
 
@@ -91,6 +96,8 @@ class Outcome(msgspec.Struct, kw_only=True):
     """From `explain`: the effects that only the handler can check, each with its canonical route."""
     list_filters: tuple[FilteredList, ...] = ()
     """The filters that each entry of the response must pass."""
+    has_sudo: bool = False
+    """Whether each rule whose grant the request needs also grants "sudo"."""
 
     def add(self, decision: Decision, path: str, *, is_resolvable: bool = True) -> None:
         """Include a decision. is_resolvable: the request can supply the MFA or approval that the decision awaits."""
@@ -110,22 +117,59 @@ class Outcome(msgspec.Struct, kw_only=True):
             added = (one for one in decision.deciding.list_filters if not any(one is other for other in known))
             self.list_filters += tuple(FilteredList(one, path) for one in added)
 
-    @property
-    def has_sudo(self) -> bool:
-        """Whether each rule whose grant the request needs also grants "sudo"."""
-        granting = self.decisions[:1] if self.extension is None else self.decisions
-        return bool(granting) and all(decision.grants_sudo for decision in granting)
+    def restrict(self, other: Outcome) -> None:
+        """Include another evaluation of the request, which must allow it too."""
+        if other.is_denied or (self.decision.allowed and not other.decision.allowed):
+            self.decision = other.decision
+            self.path = other.path
+            self.is_denied = other.is_denied
+            self.is_denied_elsewhere = other.is_denied_elsewhere
+        self.decisions += [decision for decision in other.decisions if decision not in self.decisions]
+        checked = [(effect.effect, effect.captures) for effect in self.effects]
+        self.effects += [effect for effect in other.effects if (effect.effect, effect.captures) not in checked]
+        self.extension = self.extension or other.extension
+        self.list_filters += tuple(one for one in other.list_filters if one not in self.list_filters)
+        self.has_sudo &= other.has_sudo
 
 
 class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
     """Evaluates one caller's policies. All paths are relative to the request's namespace."""
 
-    decide: Callable[[AccessRequest], Awaitable[Decision]]
-    """Applies the rule that decides one path, after adding `prefix` to it."""
+    deciders: tuple[Decider, ...]
+    """For the caller's own policies, and then for each of its token's ceilings. Each must allow a request."""
     match: Callable[[str, Operation], MatchedPath | None]
     prefix: str
     """The path from the policies' namespace to the request's."""
     vault_mode: bool
+    ignores_case: bool = False
+    """On a `caseless` route, the path and the patterns are compared in lower case."""
+
+    def split(self, *, is_caseless: bool = False) -> Iterator[Evaluator]:
+        """Yield the evaluations that a request must pass, each with one decider. is_caseless: its route is."""
+        for decider in self.deciders:
+            single = self if len(self.deciders) == 1 else msgspec.structs.replace(self, deciders=(decider,))
+            yield single
+            if is_caseless and not self.ignores_case:
+                yield msgspec.structs.replace(single, ignores_case=True)
+
+    async def decide(self, access: AccessRequest) -> Decision:
+        """Apply the rules on one path, without its effects. A restriction is preferred to a missing grant."""
+        found = self.match(access.path, access.operation)
+        decisions = [await one.decide_route(found, access) for one in self.split(is_caseless=_is_caseless(found))]
+        return min(decisions, key=lambda decision: (decision.allowed, decision.reason in NOT_GRANTED))
+
+    def decide_route(self, found: MatchedPath | None, access: AccessRequest) -> Awaitable[Decision]:
+        """Like `decide`, for a result of `split` and a path whose route is known."""
+        (decider,) = self.deciders
+        kv_depth = caseless_depth = 0
+        if found is not None:
+            depth = self.prefix.count("/") + found.mount_path.count("/")
+            if is_versioned_kv(found.mount) and found.path and found.path[0] in SECRET_ROUTES:
+                kv_depth = depth
+            elif self.ignores_case and found.spec.caseless:
+                caseless_depth = depth
+        path = self.prefix + access.path
+        return decider(msgspec.structs.replace(access, path=path, kv_depth=kv_depth, caseless_depth=caseless_depth))
 
     async def evaluate(
         self, found: MatchedPath | None, access: AccessRequest, sent_as: Operation | None = None
@@ -134,12 +178,20 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
 
         found: its route, if it has one. sent_as: the operation that selects its handler, if not the effective one.
         """
+        first, *others = self.split(is_caseless=_is_caseless(found))
+        outcome = await first._evaluate(found, access, sent_as)  # noqa: SLF001
+        for other in others:
+            if not outcome.is_denied:
+                outcome.restrict(await other._evaluate(found, access, sent_as))  # noqa: SLF001
+        return outcome
+
+    async def _evaluate(self, found: MatchedPath | None, access: AccessRequest, sent_as: Operation | None) -> Outcome:
         spec = operation_spec(found, sent_as or access.operation)
         query = self._own_query(found, spec, access)
-        own = await self.decide(query)
+        own = await self.decide_route(found, query)
         if spec is not None and spec.delegates and own.reason in NOT_GRANTED:
             return Outcome(decision=Decision(Reason.ALLOWED, detail=_NEEDS_NO_GRANT), path=access.path)
-        outcome = Outcome(decision=own, path=query.path)
+        outcome = Outcome(decision=own, path=query.path, has_sudo=own.grants_sudo)
         outcome.add(own, query.path)
         if found is None or spec is None or outcome.is_denied:
             return outcome
@@ -148,13 +200,15 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             return outcome
         if access.operation is Operation.READ and is_listed_by_read(found.spec):
             listing = AccessRequest(policy_path(query.path, Operation.LIST), Operation.LIST)
-            outcome.add_filters(await self.decide(listing), listing.path)
+            outcome.add_filters(await self.decide_route(found, listing), listing.path)
         if spec.action is not None and spec.action.alias_of:
             await self._check_alias(outcome, msgspec.structs.replace(access, path=spec.action.alias_of))
         if found.spec.caseless:
             await self._check_lowercase(outcome, found, query)
         if not outcome.is_denied:
             await self._check_effects(outcome, found, spec, access)
+        if outcome.extension is not None:
+            outcome.has_sudo = all(decision.grants_sudo for decision in outcome.decisions)
         return outcome
 
     async def explain(self, access: AccessRequest) -> Outcome:
@@ -175,8 +229,19 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             outcome.decision = dataclasses.replace(outcome.decision, detail=_HANDLER_DECIDES)
         return outcome
 
-    async def withheld_capabilities(self, path: str, listed: frozenset[Capability]) -> set[Capability]:
-        """Return the capabilities that a path's rule lists, but that another path's rule denies to every request."""
+    async def list_capabilities(self, path: str) -> tuple[frozenset[Capability], set[Capability]]:
+        """Return the capabilities that a path's deciding rule grants, and those of them that no request can use."""
+        access = AccessRequest(path, Operation.LIST)  # as in Vault, a rule on `a` also covers `a/`
+        found = self.match(path, Operation.LIST)
+        listed = frozenset(Capability) - {Capability.DENY}
+        for one in self.split(is_caseless=_is_caseless(found)):
+            decision = await one.decide_route(found, access)
+            if decision.deciding is None or decision.reason is Reason.DENIED:
+                return frozenset(), set()
+            listed &= decision.deciding.capabilities
+        return listed, await self._find_withheld(path, listed)
+
+    async def _find_withheld(self, path: str, listed: frozenset[Capability]) -> set[Capability]:
         withheld = set()
         for operation in Operation:
             if (capability := Capability(operation.value)) not in listed:
@@ -186,7 +251,9 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             spec = operation_spec(found, operation)
             if spec is None or _ignores_policies(found, spec):
                 continue
-            lenient = msgspec.structs.replace(self, decide=partial(self._decide_by_capabilities, access))
+            granted = AccessRequest(self.prefix + access.path, operation)
+            deciders = tuple(partial(_decide_by_capabilities, decider, granted) for decider in self.deciders)
+            lenient = msgspec.structs.replace(self, deciders=deciders)
             if (await lenient.evaluate(found, access)).is_denied:
                 withheld.add(capability)
         return withheld
@@ -196,12 +263,12 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
     ) -> Decision | None:
         """Return the decision on an effect's canonical route, or None if its rule does not apply to the request.
 
-        found, access, own: the request's own route, query and decision.
+        For a result of `split`. found, access, own: the request's own route, query and decision.
         """
         path = _canonical_path(found, effect)
-        needs_route = effect.parameters or effect.implied or effect.by_wildcard
-        canonical = self.match(path, effect.operation) if needs_route else None
-        spec = operation_spec(canonical, effect.operation)
+        canonical = self.match(path, effect.operation)
+        is_restated = effect.parameters or effect.implied or effect.by_wildcard
+        spec = operation_spec(canonical, effect.operation) if is_restated else None
         path_spec = found.path_spec if isinstance(found, Route) else found.spec
         query = msgspec.structs.replace(
             access,
@@ -211,7 +278,7 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             fields={} if spec is None else spec.fields,
             is_approved=access.is_approved and effect.operation is access.operation,
         )
-        return await decide_effect(self.decide, query, effect, own, access.operation)
+        return await decide_effect(partial(self.decide_route, canonical), query, effect, own, access.operation)
 
     def _own_query(self, found: MatchedPath | None, spec: OperationSpec | None, access: AccessRequest) -> AccessRequest:
         if found is None:
@@ -224,7 +291,7 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(query, operation=operation, path=policy_path(path, operation))
 
     async def _check_alias(self, outcome: Outcome, canonical: AccessRequest) -> None:
-        if (decision := await self.decide(canonical)).reason is Reason.DENIED:
+        if (decision := await self.decide_route(None, canonical)).reason is Reason.DENIED:
             detail = "a policy denies this operation under its canonical path"
             outcome.add(dataclasses.replace(decision, detail=detail), canonical.path)
             outcome.is_denied_elsewhere = True
@@ -233,12 +300,13 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
         """Keep another spelling of a case-insensitive name from avoiding a rule on its lowercase path."""
         start = len(found.mount_path)
         path = query.path[:start] + query.path[start:].lower()
-        if path == query.path:
+        if path == query.path or self.ignores_case:
             return
-        decision = await self.decide(msgspec.structs.replace(query, path=path))
-        needs_second_grant = not self.vault_mode
-        if needs_second_grant or restricts_other_spelling(decision, outcome.decisions[0]):
+        decision = await self.decide_route(found, msgspec.structs.replace(query, path=path))
+        if not self.vault_mode:  # the lowercase path needs a grant too
             outcome.add(decision, path)
+        elif restricts_other_spelling(by_precedence := decision.overruled or decision, outcome.decisions[0]):
+            outcome.add(by_precedence, path)
 
     async def _check_effects(
         self, outcome: Outcome, found: MatchedPath, spec: OperationSpec, access: AccessRequest
@@ -259,13 +327,18 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
                 outcome.is_denied_elsewhere = True
                 return
 
-    async def _decide_by_capabilities(self, granted: AccessRequest, access: AccessRequest) -> Decision:
-        """Decide as if `granted` were allowed, and the request met all constraints and conditions."""
-        decision = await self.decide(access)
-        is_granted = access.path == granted.path and access.operation is granted.operation
-        if decision.reason in NOT_GRANTING and not is_granted:
-            return decision
-        return dataclasses.replace(decision, reason=Reason.ALLOWED)
+
+async def _decide_by_capabilities(decider: Decider, granted: AccessRequest, access: AccessRequest) -> Decision:
+    """Decide as if the most specific rule allowed `granted`, and the request met all constraints and conditions."""
+    decision = await decider(access)
+    is_granted = access.path == granted.path and access.operation is granted.operation
+    if decision.reason in NOT_GRANTING and (decision.overruled is not None or not is_granted):
+        return decision
+    return dataclasses.replace(decision, reason=Reason.ALLOWED)
+
+
+def _is_caseless(found: MatchedPath | None) -> bool:
+    return found is not None and found.spec.caseless
 
 
 def policy_path(path: str, operation: Operation) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.common.kv_paths import SECRET_ROUTES, VAULT_ROUTES, KvPath
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MountTable, find_mount_table
+from holdfast.core.mounts.table import Mount, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.proto.errors import NotFound
 from holdfast.storage.transaction import Transaction
@@ -24,7 +24,12 @@ def find_kv_path(table: MountTable, path: str) -> KvPath | None:
         mount_path, mount, below = table.lookup(path.split("/"))
     except NotFound:
         return None
-    return KvPath(mount_path, "/".join(below)) if mount.type == "kv" and mount.options.get("version") != "1" else None
+    return KvPath(mount_path, "/".join(below)) if is_versioned_kv(mount) else None
+
+
+def is_versioned_kv(mount: Mount | None) -> bool:
+    """Return whether a mount is KV version 2. None stands for a system mount."""
+    return mount is not None and mount.type == "kv" and mount.options.get("version") != "1"
 
 
 async def locate_kv_path(txn: Transaction, scope: Scope, path: str) -> KvPath | None:

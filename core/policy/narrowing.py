@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Sequence
 
+from holdfast.common.policy_patterns import intersect, priority
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.policy.patterns import intersect, priority
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import StoredPolicies, policy_text
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
@@ -31,7 +31,7 @@ async def find_restricting_policy(
     pairs = 0
     for name in sorted(added):
         rules = await load_rules(name)
-        if any(_is_restriction(rule) for rule in rules):
+        if any(rule.is_restriction for rule in rules):
             return name
         if name == DEFAULT_POLICY:
             continue
@@ -43,11 +43,6 @@ async def find_restricting_policy(
 
 def _is_wide_grant(rule: Rule) -> bool:
     return Capability.DENY not in rule.capabilities and _is_wildcard(_shape(rule))
-
-
-def _is_restriction(rule: Rule) -> bool:
-    limits = (rule.denied, rule.required, rule.min_wrapping_s, rule.max_wrapping_s, rule.conditions, rule.list_filter)
-    return Capability.DENY in rule.capabilities or rule.allowed is not None or any(limits)
 
 
 def _overrides_with_less(rule: Rule, grant: Rule) -> bool:

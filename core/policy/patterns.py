@@ -1,62 +1,6 @@
-"""Policy path patterns: their priority, and a trie that finds the patterns matching a path.
-
-The matching pattern with the highest `priority` applies. The order is Vault's ("Policies", priority matching): a later
-first wildcard wins; then no trailing `*`; then fewer `+` segments; then the longer pattern; then the lexicographically
-greater one.
-"""
+"""A trie that finds the policy patterns that match a path."""
 
 from collections.abc import Iterator, Sequence
-from itertools import zip_longest
-
-Priority = tuple[int, bool, int, int, str]
-
-_NO_WILDCARD = 1 << 30
-
-
-def priority(pattern: str) -> Priority:
-    """Return a sort key that orders patterns from least to most specific."""
-    segments = pattern.split("/")
-    star = pattern.endswith("*")
-    first, at = _NO_WILDCARD, 0
-    for segment in segments:
-        if segment == "+":
-            first = at
-            break
-        at += len(segment) + 1
-    if star:
-        first = min(first, len(pattern) - 1)
-    return first, not star, -segments.count("+"), len(pattern), pattern
-
-
-def overlaps(pattern: str, prefix: str) -> bool:
-    """Return whether a pattern can match a path below a prefix, or the prefix itself with or without its final "/"."""
-    segments, prefix_segments = pattern.split("/"), prefix.removesuffix("/").split("/")
-    for at, segment in enumerate(prefix_segments):
-        if at >= len(segments):
-            return False
-        pattern_segment = segments[at]
-        if at == len(segments) - 1 and pattern_segment.endswith("*"):
-            return segment.startswith(pattern_segment[:-1])
-        if pattern_segment not in ("+", segment):
-            return False
-    return True
-
-
-def intersect(first: str, second: str) -> bool:
-    """Return whether some path matches both patterns."""
-    for one, other in zip_longest(first.split("/"), second.split("/")):
-        if one is None or other is None:
-            return False
-        has_plus = "+" in (one, other)
-        if one.endswith("*") or other.endswith("*"):
-            return has_plus or _covers(one, other) or _covers(other, one)
-        if one != other and not has_plus:
-            return False
-    return True
-
-
-def _covers(glob: str, segment: str) -> bool:
-    return glob.endswith("*") and segment.startswith(glob[:-1])
 
 
 class _Node[T]:

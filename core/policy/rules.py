@@ -57,7 +57,7 @@ class Rule:
     template: the parsed pattern, if it contains `{{...}}`.
     conditions: the network, time, MFA and approval conditions, or None.
     ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
-    empty_keys: the keys that restrict nothing, because their values are empty.
+    empty_keys: the restrictions whose values are empty. The rule then allows nothing.
     event_types: the globs of `subscribe_event_types`, or None if the rule lacks that key.
     """
 
@@ -75,6 +75,12 @@ class Rule:
     list_filter: ListFilter | None = None
     event_types: frozenset[str] | None = None
     empty_keys: tuple[str, ...] = ()
+
+    @property
+    def is_restriction(self) -> bool:
+        """Whether the rule is a denial, or has constraints, wrapping limits, a list filter or conditions."""
+        limits = self.allowed, self.denied, self.required, self.min_wrapping_s, self.max_wrapping_s, self.empty_keys
+        return Capability.DENY in self.capabilities or any((*limits, self.list_filter, self.conditions))
 
 
 def read(text: str) -> tuple[Rule, ...]:

@@ -17,6 +17,7 @@ import msgspec
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
 from holdfast.core.policy.rules import Capability, Rule, read
@@ -27,6 +28,12 @@ from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.bad_records import UndecodableRecord
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
+
+_SLASHES_FOLDER = "policy-slashes"
+"""Has a record for each policy that allows slashes in its templates' values: the hash of its text.
+
+It is separate so that it can be set beside nodes of 0.9.0, which ignore it. If one changes the text, the hash differs.
+"""
 
 _EXPANSION = 24
 """The approximate size of a compiled policy, as a multiple of the size of its text."""
@@ -90,26 +97,35 @@ class StoredPolicies:
     """
 
     def __init__(self) -> None:
-        self._compiled: WeakValueDictionary[tuple[str, bytes], Acl] = WeakValueDictionary()
-        """The compiled policies in use, by name and text hash. Namespaces and concurrent requests share them."""
+        self._compiled: WeakValueDictionary[tuple[str, bytes, bool], Acl] = WeakValueDictionary()
+        """The compiled policies in use, by name, text hash and `allows_slashes`. Namespaces and requests share them."""
         self._in_thread = asyncio.Semaphore(1)
 
     async def decide(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
-        """Evaluate the token's policies for a request."""
+        """Evaluate the token's own policies for one path. `Evaluator` adds those of its ceilings."""
         if ROOT_POLICY in token.entry.policies:
             return Decision(Reason.ALLOWED, deciding=_ROOT, same_for_siblings=True)
         acl = await self._union(txn, token.scope, token.policies)
-        if token.identity is not None and acl.depends_on_subject(access.path):
+        if token.identity is not None and acl.depends_on_subject(access):
             acl = await self._render(txn, token.scope, token.policies, acl, token.identity.subject)
-        if acl.weight <= _SEGMENTS_IN_LOOP_MAX:
+        return await self.apply(acl, access)
+
+    async def apply(self, acl: Acl, access: AccessRequest) -> Decision:
+        """Evaluate compiled rules for a request, in a thread if it is expensive."""
+        weight = acl.weight + (acl.folding_weight if access.caseless_depth else 0)
+        if weight <= _SEGMENTS_IN_LOOP_MAX:
             return acl.decide(access)
-        return await self.ask(acl, acl.decide, access)
+        async with self._in_thread:
+            return await asyncio.to_thread(acl.decide, access)
 
     async def has_list_filters(self, txn: Transaction, token: AuthenticatedToken) -> bool:
-        """Return whether any rule of the token's policies has a list filter."""
+        """Return whether any rule of the token's policies, or of its ceilings, has a list filter."""
         if ROOT_POLICY in token.entry.policies:
             return False
-        return (await self._union(txn, token.scope, token.policies)).has_list_filters
+        for holder in (token, *token.ceilings):
+            if (await self._union(txn, holder.scope, holder.policies)).has_list_filters:
+                return True
+        return False
 
     async def decision_key(self, txn: Transaction, token: AuthenticatedToken) -> bytes:
         """Return a key that is equal for two tokens only if `decide` treats them alike on all paths outside
@@ -119,16 +135,14 @@ class StoredPolicies:
         if token.identity is not None and not is_root:
             acl = await self._union(txn, token.scope, token.policies)
             rendered = acl.fill(token.identity.subject, outside=_IDENTITY_MOUNT)
-        grants = token.scope.uuid, is_root, token.policies, rendered if any(rendered) else ()
+        ceilings = [await self.decision_key(txn, ceiling) for ceiling in token.ceilings]
+        grants = token.scope.uuid, is_root, token.policies, rendered if any(rendered) else (), ceilings
         (key,) = txn.shared_values.share(hashlib.sha256(ascii(grants).encode()).digest())
         return key
 
-    async def ask[T](self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:
-        """Run a query on compiled rules, in a thread if it is expensive.
-
-        times: the number of paths that it evaluates.
-        """
-        async with self._thread_for(acl.weight * times, _SEGMENTS_IN_LOOP_MAX) as run:
+    async def ask[T](self, acl: Acl, query: Callable[..., T], *arguments: Any) -> T:
+        """Run a query on compiled rules, in a thread if it is expensive."""
+        async with self._thread_for(acl.weight, _SEGMENTS_IN_LOOP_MAX) as run:
             result: T = await run(query, *arguments)
             return result
 
@@ -143,11 +157,11 @@ class StoredPolicies:
             rules: Sequence[Rule] = await run(read, text)
             return rules
 
-    async def compile_draft(self, name: str, text: str) -> Acl:
+    async def compile_draft(self, name: str, text: str, *, allows_slashes: bool = False) -> Acl:
         """Compile a policy document that is not stored. Raises InvalidArgument with the line and column."""
         await self.parse(text)
         async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
-            draft: Acl = await run(_compile, name, text)
+            draft: Acl = await run(partial(_compile, name, text, allows_slashes=allows_slashes))
             return draft
 
     async def combine(self, txn: Transaction, scope: Scope, names: Sequence[str], *drafts: Acl) -> Acl:
@@ -190,11 +204,12 @@ class StoredPolicies:
         """Read and compile one policy."""
         compiled = self._compiled
         text = policy_text(name, await txn.view(policy_prefix(scope)).get(name)) or ""
-        key = name, hashlib.sha256(text.encode(errors="surrogatepass")).digest()
+        has_slashes = "{{" in text and await allows_slashes(txn.view(scope.shared()), name, text)
+        key = name, _hash(text), has_slashes
         if (acl := compiled.get(key)) is not None:
             return acl
         async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
-            result: Acl = compiled.get(key) or await run(_compile, name, text)
+            result: Acl = compiled.get(key) or await run(partial(_compile, name, text, allows_slashes=has_slashes))
             compiled[key] = result
             return result
 
@@ -217,9 +232,9 @@ class StoredPolicies:
         self._compiled = WeakValueDictionary()
 
 
-def _compile(name: str, text: str) -> Acl:
+def _compile(name: str, text: str, *, allows_slashes: bool) -> Acl:
     try:
-        return (_Blocking if text == BLOCKING_TEXT else Acl)({name: read(text)})
+        return (_Blocking if text == BLOCKING_TEXT else Acl)({name: read(text)}, allows_slashes=allows_slashes)
     except InvalidArgument:
         raise UndecodableRecord("a stored policy cannot be parsed") from None
 
@@ -241,6 +256,24 @@ def policy_text(name: str, record: bytes | None) -> str | None:
 def encode_policy(text: str) -> bytes:
     """Return the stored record for a validated policy document."""
     return msgspec.msgpack.encode(_Stored(format=FORMAT, text=text))
+
+
+async def allows_slashes(view: StorageView, name: str, text: str) -> bool:
+    """Return a stored policy's `allow_slashes_in_identity_templates`. view: of the namespace's replicated data."""
+    return await view.get(f"{_SLASHES_FOLDER}/{name}") == _hash(text)
+
+
+async def store_allows_slashes(view: StorageView, name: str, text: str, *, is_allowed: bool) -> None:
+    """Set a policy's `allow_slashes_in_identity_templates`, whenever its text is written or deleted."""
+    path = f"{_SLASHES_FOLDER}/{name}"
+    if is_allowed:
+        view.put(path, _hash(text))
+    elif await view.get(path) is not None:
+        view.delete(path)
+
+
+def _hash(text: str) -> bytes:
+    return hashlib.sha256(text.encode(errors="surrogatepass")).digest()
 
 
 def policy_name(name: str) -> str:

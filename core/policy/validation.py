@@ -5,7 +5,6 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any
 
-from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.common.kv_paths import KvPath
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -14,11 +13,11 @@ from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.kv_paths import locate_kv_path
 from holdfast.core.policy.lint import (
+    denied_empty_values,
     empty_restrictions,
-    listable_denied_folders,
+    find_errors,
     overridden_subscriptions,
     short_kv_paths,
     unmatchable_rules,
@@ -26,7 +25,6 @@ from holdfast.core.policy.lint import (
 )
 from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import StoredPolicies
-from holdfast.core.vault_mode_setting import read_setting
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
@@ -63,50 +61,35 @@ async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: Storage
         assert isinstance(view, Transaction)
         accessors = {mount.accessor for mount in (await mount_table(view, ctx.scope)).mounts.values()}
         kv_paths = {rule.pattern: await locate_kv_path(view, ctx.scope, rule.pattern) async for rule in paced(rules)}
-        is_loose = (await read_setting(view)).loosens_policies
-        check = partial(_check, text, rules, accessors, kv_paths, is_loose=is_loose)
-        problems = await ctx.compute(check)
+        problems = await ctx.compute(partial(_check, text, rules, accessors, kv_paths))
     return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
 
 
 def _check(
-    text: str,
-    rules: Sequence[Rule],
-    accessors: Container[str],
-    kv_paths: Mapping[str, KvPath | None],
-    *,
-    is_loose: bool,
+    text: str, rules: Sequence[Rule], accessors: Container[str], kv_paths: Mapping[str, KvPath | None]
 ) -> list[dict[str, Any]]:
     if not text.strip():
         return [_describe("error", 0, "the policy is empty")]
     if not rules:
         return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
-    errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
-    warnings = (
-        _describe("warning", rule.line, warning)
-        for rule in rules
-        for warning in _find_warnings(rule, accessors, kv_paths)
-    )
-    by_line = overridden_subscriptions(rules) | (listable_denied_folders(rules) if is_loose else {})
-    overridden = (_describe("warning", line, warning) for line, warning in by_line.items())
+    errors = []
+    warnings = []
+    for rule in rules:
+        rejected = list(find_errors(rule, accessors, kv_paths[rule.pattern], kv_paths))
+        errors += [_describe("error", rule.line, error) for error in rejected]
+        if not rejected:
+            warnings += [_describe("warning", rule.line, one) for one in _find_warnings(rule, accessors, kv_paths)]
+    overridden = (_describe("warning", line, warning) for line, warning in overridden_subscriptions(rules).items())
     problems = (*islice(errors, PROBLEMS_MAX), *islice(chain(warnings, overridden), PROBLEMS_MAX))
     return sorted(problems, key=lambda item: item["line"])
 
 
-def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
-    """Yield the reasons for which a write would reject a rule that parses."""
-    if rule.conditions is not None and any(zone_of(window.zone) is None for window in rule.conditions.windows):
-        yield "allowed_times contains an unknown time zone"
-    if insecure.is_forbidden():
-        yield from unmatchable_rules((rule,), accessors)
-
-
 def _find_warnings(rule: Rule, accessors: Container[str], kv_paths: Mapping[str, KvPath | None]) -> Iterator[str]:
-    if not insecure.is_forbidden():
-        yield from unmatchable_rules((rule,), accessors)
+    yield from unmatchable_rules((rule,), accessors)
     yield from short_kv_paths((rule,), accessors, kv_paths.get)
     yield from weak_restrictions((rule,))
     yield from empty_restrictions((rule,))
+    yield from denied_empty_values((rule,))
     yield from (f"{word} has no effect in Holdfast" for word in sorted(rule.ignored) if word != "comment")
 
 

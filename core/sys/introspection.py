@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import holdfast
-from holdfast.core.identity import cached_policies_of
 from holdfast.core.mounts import plugin_help
 from holdfast.core.mounts.built_in import built_in_mounts
 from holdfast.core.mounts.openapi import Mounted, document
@@ -258,10 +257,7 @@ class Introspection:
         caller = ctx.caller
         if ROOT_POLICY in caller.policies:
             return None
-        subject = None
-        if caller.entity_id:
-            subject = (await cached_policies_of(view, caller.scope, caller.entity_id)).subject
-        return await self._policies.acl(view, caller.scope, caller.policies, subject)
+        return await self._policies.acl(view, caller.scope, caller.policies, caller.facts)
 
 
 def _is_selected(mount_path: str, selected: str) -> bool:

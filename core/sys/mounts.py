@@ -63,7 +63,7 @@ from holdfast.core.plugin.internal.substitution import Substitution
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin_host.catalog import canonical_version, is_version
 from holdfast.core.sys.aliases import ALIASES, translate_kv_alias, vault_options
-from holdfast.core.sys.moved_policies import warn_about_denials
+from holdfast.core.sys.moved_policies import check_restrictions
 from holdfast.core.sys.moved_rules import copy_rules, copy_rules_for_versioning
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -614,7 +614,7 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     warnings = []
     if isinstance(view, View):  # there are no rules or policies outside a node
         warnings += await copy_rules(ctx, transaction_of(view), source, target)
-        warnings += await warn_about_denials(ctx, transaction_of(view), source, target)
+        warnings += await check_restrictions(ctx, transaction_of(view), mount, source, target)
     return Response(data={"migration_id": mount.uuid}, warnings=tuple(warnings))
 
 

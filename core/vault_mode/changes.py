@@ -45,7 +45,7 @@ CHANGES: Sequence[Change] = (
     Change(
         "lists",
         "The most specific rule decides the list of `a/b/`, so `a/b/*` overrides `a/*`.",
-        "A wildcard rule that matches `a/b` decides, so `a/*` overrides `a/b/*`, even if that is a `deny`.",
+        "A wildcard rule that matches `a/b` decides, so `a/*` overrides `a/b/*`, unless that is a `deny`.",
         ALL_APIS,
     ),
     Change(
@@ -53,12 +53,6 @@ CHANGES: Sequence[Change] = (
         "A request for `auth/approle/role/Billing` needs a grant of that path and of `auth/approle/role/billing`.",
         "The first grant suffices. A rule that restricts the lowercase path still applies.",
         WITH_GRPC,
-    ),
-    Change(
-        "templates",
-        "A policy rule grants nothing if its template's value contains `/`.",
-        "The value may contain `/`, but it still cannot add a wildcard.",
-        ALL_APIS,
     ),
     Change(
         "mounts without a token",

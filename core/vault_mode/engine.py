@@ -25,7 +25,6 @@ from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 _HELP = "Vault mode, in which stored policies, roles and mounts permit what they do in Vault."
-_POLICY_SUBJECTS = ("lists", "templates")
 
 
 class _OptionalBoolean(Boolean):
@@ -38,7 +37,7 @@ class _OptionalBoolean(Boolean):
 _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),
     "strict_rules": _OptionalBoolean(
-        "Keep the stricter rules for lists and templates in Vault mode, as OpenBao does. Unchanged if omitted."
+        "Let the most specific rule grant a list in Vault mode too, as in OpenBao. Unchanged if omitted."
     ),
     "dry_run": Boolean("Only report what would change, including the policies whose access would widen or narrow."),
 }
@@ -66,7 +65,7 @@ def _describe(setting: Setting) -> dict[str, bool]:
 
 
 def _follows_vault(setting: Setting, subject: str) -> bool:
-    return setting.loosens_policies if subject in _POLICY_SUBJECTS else setting.enabled
+    return setting.loosens_policies if subject == "lists" else setting.enabled
 
 
 async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> Response:

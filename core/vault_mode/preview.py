@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from holdfast.core.access.evaluator import Routes, Services
-from holdfast.core.identity_templates import UNKNOWN, Directive
+from holdfast.core.identity_templates import UNKNOWN
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.namespaces.table import stored_namespaces
@@ -19,14 +19,12 @@ from holdfast.core.plugin import Operation, PathSpec
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Reason
 from holdfast.core.policy.effects import NOT_GRANTING, restricts_other_spelling
-from holdfast.core.policy.rules import Capability, Rule
+from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import policy_text
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
 from holdfast.storage.transaction import Transaction
 
 _ANY_NAME = "x"
-_OWN_ENTITY = "identity/entity/name/{{identity.entity.name}}"
-"""A rule of the default policy. It matches only the caller's own entity, whatever its name is."""
 
 
 class ChangedRoute(NamedTuple):
@@ -87,7 +85,7 @@ def find_impacts(
     acls = {name: _with_any_identity(Acl({name: rules})) for name, rules in policies.items()}
     first: dict[tuple[str, str, bool], Impact] = {}
     lists = _of_lists(acls, skip_shadowed=skip_shadowed)
-    for impact in itertools.chain(_of_routes(acls, routes), lists, _of_templates(policies)):
+    for impact in itertools.chain(_of_routes(acls, routes), lists):
         key = impact.policy, impact.subject, impact.widens
         if key not in first or (first[key].with_policy and not impact.with_policy):
             first[key] = impact
@@ -177,17 +175,6 @@ def _rank_list(acl: Acl, access: AccessRequest) -> int:
     if decision.deciding is None or decision.reason in NOT_GRANTING:
         return 0
     return 1 if decision.deciding.list_filters else 2
-
-
-def _of_templates(policies: Mapping[str, Sequence[Rule]]) -> Iterator[Impact]:
-    """Yield the rules that grant access through a value that can contain a slash: a name or metadata."""
-    for name, rules in policies.items():
-        for rule in rules:
-            parts = () if rule.template is None or Capability.DENY in rule.capabilities else rule.template.parts
-            directives = [part for part in parts if isinstance(part, Directive)]
-            is_free_text = any(one.member != "id" for one in directives)
-            if is_free_text and rule.capabilities and UNKNOWN not in directives and rule.pattern != _OWN_ENTITY:
-                yield Impact(name, "templates", True, f'{rule.pattern} with a value that contains "/"')
 
 
 def _allows(acl: Acl, access: AccessRequest) -> bool:

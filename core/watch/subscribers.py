@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from holdfast.core.policy.patterns import Trie, overlaps
+from holdfast.common.policy_patterns import overlaps
+from holdfast.core.policy.patterns import Trie
 from holdfast.core.watch.subscription import Selection, Subscription
 from holdfast.core.watch.watch import Watch
 

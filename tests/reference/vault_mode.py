@@ -42,8 +42,8 @@ start a development server with `-dev-vault-mode=false` or `-dev-strict-rules=fa
 both off. The file never changes an initialized cluster.
 
 ## Strict rules
-With `strict_rules`, the rows "lists" and "templates" stay off, as in OpenBao: `deny` on `a/b/*` then also hides the
-names in `a/b/`. Policies that were written for Vault can grant more or less with it, so preview the change.
+With `strict_rules`, the row "lists" stays off, as in OpenBao. Policies that were written for Vault can grant more or
+fewer lists with it, so preview the change. A `deny` on `a/b/*` hides the names in `a/b/` either way.
 
 ## APIs
 Each row names the APIs that it covers. Any other API has the behavior under "off".

@@ -100,5 +100,5 @@ def _describe_policy(impact: Mapping[str, str]) -> str:
 
 def _describe_state(data: Mapping[str, Any]) -> str:
     if data["enabled"] and data.get("strict_rules"):
-        return "Vault mode is on. Lists and templates keep their stricter rules (strict_rules)."
+        return "Vault mode is on. The most specific rule still decides a list (strict_rules)."
     return f"Vault mode is {'on' if data['enabled'] else 'off'}."

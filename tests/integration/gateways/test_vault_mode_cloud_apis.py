@@ -116,10 +116,12 @@ def test_list_below_a_wildcard_denial(root: Client, application: Aws | Azure, ap
     assert is_allowed(application.list) is not applies
 
 
-@pytest.mark.mode_difference("templates", through=("aws", "azure"))
-def test_template_value_with_a_slash(root: Client, application: Aws | Azure, name: str, applies: bool) -> None:
-    root.logical.write(POLICY, {"policy": rule("{{identity.entity.metadata.mount}}/*", "read")})
-    assert is_allowed(application.get, name) is applies
+@pytest.mark.parametrize("probed_api", ["aws", "azure"])
+def test_template_value_with_a_slash(root: Client, application: Aws | Azure, name: str) -> None:
+    policy = rule("{{identity.entity.metadata.mount}}/*", "read")
+    for has_slashes in (True, False):
+        root.logical.write(POLICY, {"policy": policy, "allow_slashes_in_identity_templates": has_slashes})
+        assert is_allowed(application.get, name) is has_slashes
 
 
 @pytest.mark.mode_difference("KV settings", through=("aws", "azure"))

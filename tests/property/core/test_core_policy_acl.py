@@ -7,9 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.models import naive_policy
 
+from holdfast.common.policy_patterns import priority
 from holdfast.core.identity_templates import AliasFacts, GroupFacts, Subject, parse
 from holdfast.core.policy.acl import AccessRequest, Acl
-from holdfast.core.policy.patterns import Trie, priority
+from holdfast.core.policy.patterns import Trie
 from holdfast.core.policy.rules import read
 from holdfast.core.request import Operation
 

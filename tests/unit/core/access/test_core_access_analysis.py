@@ -399,7 +399,7 @@ async def test_requests_that_were_not_evaluated_are_unknown(tmp_path: Path, monk
         ('\npath "a" {\n  capabilities = ["reed"]\n}', [("error", 3, 19)]),
         (rule("a//b", "read") + rule("a", "read") + rule("../b", "read"), [("warning", 1, 0), ("warning", 3, 0)]),
         (rule("a", "read", more='allowed_times = ["08:00-09:00 Mars/Base"]'), [("error", 1, 0)]),
-        (rule("a", "read") + rule(OWN_FOLDER, "deny"), [("warning", 2, 0)]),
+        (rule("a", "read") + rule("a//b", "deny"), [("error", 2, 0)]),
         ("# nothing", [("warning", 0, 0)]),
         (" ", [("error", 0, 0)]),
     ],

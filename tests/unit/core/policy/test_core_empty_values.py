@@ -9,7 +9,6 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from support.inputs.empty_values import BLANK, EMPTY
 from support.node.core_node import CoreNode
-from support.node.stored_state import findings
 
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.core.identity_templates import AliasFacts, GroupFacts, Subject
@@ -102,16 +101,6 @@ def test_empty_value_weakens_no_password(value: Any) -> None:
         else:
             with pytest.raises(InvalidArgument):
                 passwords.read(changed)
-
-
-async def test_empty_restriction_is_reported_by_a_write_and_by_diagnose() -> None:
-    node = await CoreNode().bootstrap()
-    policy = {"policy": 'path "cubbyhole/*" {\n capabilities = ["read"]\n min_wrapping_ttl = ""\n}'}
-    [warning] = (await node.respond("update", "sys/policies/acl/app", policy, vault_api=False)).warnings
-    assert warning.startswith("line 1: min_wrapping_ttl is empty")
-    assert await findings(node) == [("sys/policies/acl/app", "warn")]
-    # Vault's clients expect status 204.
-    assert not (await node.respond("update", "sys/policies/acl/app", policy, vault_api=True)).warnings
 
 
 @pytest.mark.parametrize("value", [*EMPTY, *BLANK, []], ids=json.dumps)

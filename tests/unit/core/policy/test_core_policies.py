@@ -13,8 +13,9 @@ from support.node.core_node import CoreNode
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.policy import store
-from holdfast.core.policy.acl import Acl
+from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.rules import read
+from holdfast.core.request import Operation
 from holdfast.core.tokens import TokenEntry, tokens_prefix
 from holdfast.proto.errors import (
     Inconsistent,
@@ -300,7 +301,7 @@ async def test_policy_compiled_during_seal_is_not_cached(
     node, _ = await with_policy("#" * 20_000 + "\n" + "".join(rule(f"a/{number}", "read") for number in range(600)))
     monkeypatch.setattr(asyncio, "to_thread", sealed_meanwhile)
     acl = await policies.acl(Transaction(node.consensus, node.barrier), ROOT, ["app"])
-    assert acl.capabilities("a/1") == {"read"}
+    assert acl.decide(AccessRequest("a/1", Operation.READ)).allowed
     assert not policies._compiled
 
 

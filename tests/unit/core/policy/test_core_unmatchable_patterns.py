@@ -71,7 +71,6 @@ async def test_an_accessor_must_belong_to_the_policys_namespace() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        POLICY % ("secret/data/{{identity.entity.name}}", "deny"),
         'path "a" { capabilities = ["update"], denied_parameters = { "b" = ["*"] } }',
         'path "a" { capabilities = ["update"], denied_parameters = { "b" = ["c*d"] } }',
     ],

@@ -38,7 +38,7 @@ async def test_strict_rules_outlast_the_mode_and_can_be_lifted() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/kv", {"type": "kv"}, vault_api=True)
     await node.ask("update", "kv/payroll/db", {"a": "b"})
-    policy = 'path "kv/*" { capabilities = ["list"] }\npath "kv/payroll/*" { capabilities = ["deny"] }'
+    policy = 'path "kv/*" { capabilities = ["list"] }\npath "kv/payroll/*" { capabilities = ["read"] }'
     await node.ask("update", "sys/policies/acl/staff", {"policy": policy})
     token = (await node.auth("auth/token/create", {"policies": ["staff"]}))["client_token"]
     for data in ({"enabled": True, "strict_rules": True}, {"enabled": False}, {"enabled": True}):
@@ -48,7 +48,7 @@ async def test_strict_rules_outlast_the_mode_and_can_be_lifted() -> None:
             await node.ask("list", "kv/payroll", token=token)
     lifted = {"enabled": True, "strict_rules": False}
     preview = await node.ask("update", PATH, lifted | {"dry_run": True})
-    assert [change["subject"] for change in preview["changes"]] == ["lists", "templates"]
+    assert [change["subject"] for change in preview["changes"]] == ["lists"]
     assert [(impact["policy"], impact["access"]) for impact in preview["policies"]] == [("staff", "widens")]
     await node.ask("update", PATH, lifted)
     assert (await node.ask("list", "kv/payroll", token=token))["keys"] == ["db"]

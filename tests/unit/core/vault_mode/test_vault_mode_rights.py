@@ -21,7 +21,7 @@ PROJECT = "secret/data/{{identity.entity.metadata.project}}/*"
 
 
 async def log_in(node: AuditedNode, policy: str, project: str = "group/app") -> dict[str, Any]:
-    await node.write_policy("app", policy)
+    await node.ask("update", "sys/policies/acl/app", {"policy": policy, "allow_slashes_in_identity_templates": True})
     await node.ask("update", "sys/auth/userpass")
     await node.ask("update", "auth/userpass/users/ann", {**PASSWORD, "token_policies": "app"})
     auth = await node.auth("auth/userpass/login/ann", PASSWORD, token="")
@@ -39,16 +39,15 @@ async def is_allowed(node: CoreNode, token: str, operation: str, path: str, data
     return True
 
 
-@pytest.mark.mode_difference("sudo", "lists", "templates")
+@pytest.mark.mode_difference("sudo", "lists")
 @pytest.mark.parametrize(
     ("policy", "operation", "path", "in_vault_mode"),
     [
         (rule("secret/metadata/*", "list") + rule("secret/metadata/a/*", "read"), "list", "secret/metadata/a/", True),
         (rule("secret/*", "deny") + rule("secret/metadata/+/*", "list"), "list", "secret/metadata/a/", False),
-        (rule(PROJECT.replace("*", "key"), "read"), "read", "secret/data/group/app/key", True),
         (rule("auth/token/create-orphan", "update"), "update", "auth/token/create-orphan", True),
     ],
-    ids=["list widens", "list narrows", "template", "sudo"],
+    ids=["list widens", "list narrows", "sudo"],
 )
 async def test_vault_mode_change_applies_immediately_everywhere(
     policy: str, operation: str, path: str, in_vault_mode: bool, vault_mode: bool, is_covered: bool

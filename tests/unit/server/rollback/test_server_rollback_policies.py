@@ -8,8 +8,9 @@ import pytest
 from support.node.kv import list_rule
 
 from holdfast.core.plugin.effects import Check, Via
-from holdfast.core.policy.acl import Acl
+from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.rules import Capability, Rule, read
+from holdfast.core.request import Operation
 from holdfast.server.rollback.copiers import routes
 from holdfast.server.rollback.copiers.patterns import PatternIndex, overlap
 from holdfast.server.rollback.copiers.policies import render, restrict, withhold_filtered_lists
@@ -31,7 +32,7 @@ def index(*patterns: str) -> PatternIndex[str]:
 
 def readable(texts: list[str]) -> set[str]:
     acl = Acl.union([Acl({"policy": read(text)}) for text in texts], vault_mode=True)
-    return {path for path in PATHS if Capability.READ in acl.capabilities(path)}
+    return {path for path in PATHS if acl.decide(AccessRequest(path, Operation.READ)).allowed}
 
 
 def test_rewritten_policies_lose_exactly_the_denied_paths() -> None:
