@@ -70,11 +70,12 @@ def load_client_certificate(context: ssl.SSLContext, certificate: str, key: str)
         context.load_cert_chain(f"/proc/self/fd/{descriptor}", password="")  # without a password, OpenSSL would prompt
 
 
-def requests_session() -> Any:
-    """Return a `requests.Session` with the system's CAs, and our verification flags and cipher suites, for an SDK."""
+def requests_session(*, adds_system_cas: bool = False) -> Any:
+    """Return a `requests.Session` with our verification flags and cipher suites, for an SDK that uses requests."""
     requests = importlib.import_module("requests")
     context = create_context(ssl.PROTOCOL_TLS_CLIENT)  # requests loads its own CAs
-    if not (os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE")):  # these restrict the trust
+    is_restricted = os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE")
+    if adds_system_cas and not is_restricted:
         context.load_default_certs()
     context.hostname_checks_common_name = False  # as in the context that urllib3 would create
 

@@ -81,7 +81,7 @@ class GcpCkmsProvider:
             ) from None
         request = {"name": self._key, "additional_authenticated_data": associated_data, **data}
         options = {"api_endpoint": self._endpoint} if self._endpoint else None
-        session = requests_session()
+        session = requests_session(adds_system_cas=True)
         try:
             transport: Any = kms_v1.KeyManagementServiceClient.get_transport_class("grpc")
             token_request = Request(session)
