@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.core.identity import cached_policies_of, with_identity
+from holdfast.core.identity.effective_identity import with_lapsed_groups
 from holdfast.core.identity.provisional import find_entity
 from holdfast.core.identity_templates import EntityPolicies, Subject
 from holdfast.core.mounts.scope import Scope
@@ -85,7 +86,7 @@ def _assume(
         type=TokenType.BATCH if question["batch"] else TokenType.SERVICE,
         entity_id=question["entity_id"],
     )
-    return AuthenticatedToken("" if question["batch"] else _ASSUMED_HASH, entry, scope, identity)
+    return with_lapsed_groups(AuthenticatedToken("" if question["batch"] else _ASSUMED_HASH, entry, scope, identity))
 
 
 def with_alias_metadata(token: AuthenticatedToken, metadata: Mapping[str, str]) -> AuthenticatedToken | None:

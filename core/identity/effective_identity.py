@@ -11,8 +11,8 @@ import msgspec
 
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.external_groups import memberships_of
 from holdfast.core.identity.login_metadata import find_login_alias, with_login_metadata
-from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.provisional import provisional_prefix
 from holdfast.core.identity_templates import AliasFacts, EntityPolicies, GroupFacts, Subject
 from holdfast.core.mounts.scope import Scope
@@ -37,7 +37,29 @@ async def with_identity(txn: Transaction, token: AuthenticatedToken) -> Authenti
     if entry.ceilings:
         creators = [await _load_creator(txn, token, ceiling) for ceiling in entry.ceilings]
         token = dataclasses.replace(token, ceilings=tuple(creators))
+    if token.identity is not None and token.identity.subject.lapsed_groups:
+        token = with_lapsed_groups(token)
     return token
+
+
+def with_lapsed_groups(token: AuthenticatedToken) -> AuthenticatedToken:
+    """Return the token with further ceilings: itself and its creators, as if no membership of its entity had lapsed.
+
+    A request must be allowed with and without those groups, so they restrict it and grant it nothing.
+    """
+    identity = token.identity
+    if identity is None or not identity.subject.lapsed_groups:
+        return token
+    subject = identity.subject
+    subject = dataclasses.replace(subject, groups=(*subject.groups, *subject.lapsed_groups), lapsed_groups=())
+    sources = {**identity.sources, **dict.fromkeys(identity.restrictions, ("lapsed group",))}
+    as_member = EntityPolicies(identity.entity_id, subject, sources)
+    stand_ins = [
+        dataclasses.replace(one, identity=as_member, ceilings=())
+        for one in (token, *token.ceilings)
+        if one.identity is identity
+    ]
+    return dataclasses.replace(token, ceilings=(*token.ceilings, *stand_ins))
 
 
 async def _load_creator(txn: Transaction, token: AuthenticatedToken, ceiling: Ceiling) -> AuthenticatedToken:
@@ -88,7 +110,7 @@ async def policies_of(view: StorageView, entity_id: str, shared: SharedValues | 
         raise PermissionDenied("the token's entity has been deleted: log in again")
     if entity.disabled:
         raise PermissionDenied("the token's entity is disabled: ask an operator to enable it (identity/entity)")
-    direct, inherited = await groups_of(directory, entity.groups)
+    direct, inherited, lapsed = await memberships_of(directory, entity)
     groups = [*direct, *inherited]
     sources: dict[str, list[str]] = {}
     for policy in entity.policies:
@@ -113,5 +135,7 @@ async def policies_of(view: StorageView, entity_id: str, shared: SharedValues | 
         tuple(GroupFacts(group.id, group.name, group.metadata) for group in groups),
         entity.merged_names or (),
         entity.former_names or (),
+        lapsed_groups=tuple([GroupFacts(group.id, group.name, group.metadata) for group in lapsed]),
     )
-    return EntityPolicies(entity.id, subject, origins)
+    restrictions = {policy for group in lapsed for policy in group.policies if policy not in sources}
+    return EntityPolicies(entity.id, subject, origins, restrictions=tuple(sorted(restrictions)))

@@ -1,8 +1,9 @@
 """Membership of external groups, which logins set and which follows its source.
 
 A membership *lapses* if nothing confirms it: its group's alias is deleted or names another group, the alias's auth
-method is disabled, or a login through that method reports no groups. It then grants nothing, but its denials and MFA
-requirements apply until a login reports groups without it. Otherwise a user could shed them by choosing a role.
+method is disabled, the entity loses its own alias there, or a login through that method reports no groups. It then
+grants nothing, but its denials and MFA requirements apply until a login reports groups without it. Otherwise a user
+could shed them by choosing a role.
 """
 
 from collections.abc import Sequence
@@ -43,8 +44,12 @@ async def memberships_of(directory: Directory, entity: Entity) -> Memberships:
     external = [group for group in direct if group.type is GroupType.EXTERNAL]
     without_source = await _find_without_source(directory, external) if external else set()
     generations = entity.alias_generations or {}
+    own_mounts = {alias.mount_accessor for alias in entity.aliases}
     unconfirmed = without_source | {
-        group.id for group in external if generations.get(group.id, 0) != (group.alias_generation or 0)
+        group.id
+        for group in external
+        if generations.get(group.id, 0) != (group.alias_generation or 0)
+        or (group.alias is not None and group.alias.mount_accessor not in own_mounts)
     }
     if not unconfirmed and not entity.lapsed_groups:
         return Memberships(direct, inherited)
