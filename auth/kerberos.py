@@ -15,6 +15,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -27,7 +28,7 @@ from holdfast.auth.common.ldap_config import (
     rebuild_with_directory,
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
-from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, record_groups, renew_login
 from holdfast.auth.common.ldap_search import Directory, Person, look_up, try_directory
 from holdfast.auth.common.policy_mappings import POLICIES, is_normalized, last_groups, policies_of
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
@@ -51,6 +52,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
@@ -174,8 +176,8 @@ class KerberosMethod:
         config, name, known = await _SETTINGS.find(view), metadata.get("user", ""), await _GROUPS.find(view)
         if config is None or metadata.get("realm") != config.realm:  # the same name in another realm is another user
             return None
-        groups = await current_groups(ctx, view, name, None if known is None else known.directory, metadata)
-        return None if groups is None else await _login_of(view, config, name, groups)
+        directory = None if known is None else known.directory
+        return await renew_login(ctx, view, name, directory, metadata, partial(_login_of, view, config, name))
 
     @property
     def inventory(self) -> Inventory:
@@ -253,7 +255,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     # The principal is canonical, unless the directory says that it is a second name of another principal.
     alias = person.alias.lower() if person.alias.lower() in person.names else name
     others = tuple(other_name for other_name in person.names if other_name != alias)
-    return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=account_facts(person))
+    login = msgspec.structs.replace(login, alias=alias, other_aliases=others, known=account_facts(person))
+    known = await _GROUPS.find(view)
+    return login if known is not None and known.directory.searches else mark_unchecked(login, ctx.now)
 
 
 async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None:

@@ -23,7 +23,7 @@ from holdfast.auth.common.ldap_config import (
     rebuild_with_directory,
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
-from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, record_groups, renew_login
 from holdfast.auth.common.ldap_search import (
     Directory,
     Person,
@@ -70,6 +70,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
@@ -221,10 +222,12 @@ class LdapMethod:
     ) -> Login | None:
         """Re-evaluate a login for token renewal, with the user's current LDAP groups if the server can be searched."""
         name, config = metadata.get("username", ""), await _SETTINGS.find(view)
-        groups = await current_groups(ctx, view, name.lower(), None if config is None else config.directory, metadata)
-        if config is None or groups is None:
+        if config is None:
             return None
-        login = await _login_of(view, config, name, groups, metadata)
+        build_login = partial(_login_of, view, config, name, renewal_data=metadata)
+        login = await renew_login(ctx, view, name.lower(), config.directory, metadata, build_login)
+        if login is None:
+            return None
         are_groups_inferred = await load_seen(view, name.lower()) is None  # see `imported_groups`
         return msgspec.structs.replace(login, groups=None) if are_groups_inferred else login
 
@@ -351,7 +354,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         login = msgspec.structs.replace(
             login, alias_metadata=of_alias, display_name=typed_name, metadata={"username": typed_name}
         )
-    return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=renewal_data)
+    login = msgspec.structs.replace(login, alias=alias, other_aliases=others, known=renewal_data)
+    return login if config.directory.searches else mark_unchecked(login, ctx.now)
 
 
 async def _login_of(

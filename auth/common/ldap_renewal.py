@@ -1,6 +1,6 @@
 """Checks an LDAP account at login and token renewal, for the `ldap` and `kerberos` auth methods."""
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
 from holdfast.auth.common.policy_mappings import last_groups, save_seen
@@ -8,8 +8,10 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     HandlerContext,
+    Login,
     StorageView,
 )
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 
 _ACCOUNT, _HAS_PASSWORD = "ldap_account", "ldap_has_password"
 """Keys of `Login.known`, recorded for renewal: the canonical name, and whether the account had a password."""
@@ -45,19 +47,27 @@ async def record_groups(
     return groups
 
 
-async def current_groups(
-    ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, renewal_data: Mapping[str, str]
-) -> tuple[str, ...] | None:
-    """Return the current groups of a token's holder, or the last known ones if the directory is unreachable or
-    the configuration allows no search.
+async def renew_login(
+    ctx: HandlerContext,
+    view: StorageView,
+    name: str,
+    directory: Directory | None,
+    renewal_data: Mapping[str, str],
+    build_login: Callable[[tuple[str, ...]], Awaitable[Login]],
+) -> Login | None:
+    """Return the login of a token's holder with their current groups. If the directory is unreachable or the
+    configuration allows no search, it has the last known groups, and is marked as unchecked.
 
     Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
     account. renewal_data: holds the `account_facts` of the login."""
-    groups = await last_groups(view, name, renewal_data)
-    if groups is not None and directory is not None and directory.searches:
+    known_groups = await last_groups(view, name, renewal_data)
+    if known_groups is None:
+        return None
+    if directory is not None and directory.searches:
         with _LAST_GROUPS.if_unreachable():
-            return await _search_groups(ctx, view, name, directory, renewal_data)
-    return groups
+            groups = await _search_groups(ctx, view, name, directory, renewal_data)
+            return None if groups is None else await build_login(groups)
+    return mark_unchecked(await build_login(known_groups), ctx.now)
 
 
 async def _search_groups(

@@ -134,7 +134,6 @@ DEFAULTS: dict[str, dict[str, object]] = {
     "auth/aws/role/*": {"auth_type": "iam", "resolve_aws_unique_ids": True},
     "auth/azure/config": {"max_retries": 3, "max_retry_delay": 60, "retry_delay": 4, "root_password_ttl": 15768000},
     "auth/cert/certs/*": {"ocsp_max_retries": 4},
-    "auth/cert/crls/*": {"fail_open": True},
     "auth/gcp/config": {"gce_alias": "role_id", "gce_metadata": ["instance_creation_timestamp", "instance_id", "instance_name", "project_id", "project_number", "role", "service_account_id", "service_account_email", "zone"], "iam_alias": "role_id", "iam_metadata": ["project_id", "role", "service_account_id", "service_account_email"]},
     "auth/gcp/role/*": {"allow_gce_inference": True, "max_jwt_exp": 900},
     "auth/jwt/config": {"namespace_in_state": True},

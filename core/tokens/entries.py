@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.unchecked_accounts import RENEWABLE_UNTIL
 from holdfast.core.token_origins import Ceiling, LoginAlias
 from holdfast.storage.decoding import FORMAT, decode_record
 
@@ -108,6 +109,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
         maximum.
         """
         wanted_s = self.period_s or increment_s or self.creation_ttl_s or DEFAULT_TTL_S
+        if until := self.renewal_data.get(RENEWABLE_UNTIL):
+            wanted_s = min(wanted_s, int(until) - int(now.timestamp()))
         return msgspec.structs.replace(self, renewed=now, ttl_s=max(1, min(wanted_s, self.longest_s(now))))
 
     def __repr__(self) -> str:

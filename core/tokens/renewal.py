@@ -17,6 +17,7 @@ from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import HandlerContext, Login
 from holdfast.core.plugin.forms import common
+from holdfast.core.plugin.helpers import unchecked_accounts
 from holdfast.core.plugin.internal.accounts import recorded_account_id
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.policy_names import DEFAULT_POLICY
@@ -120,10 +121,13 @@ class Renewal:
         login, mount = current
         if mount.plugin is not None:  # it may have replaced its internal data, such as a refresh token
             entry = msgspec.structs.replace(entry, renewal_data=login.known)
+        else:
+            renewal_data = unchecked_accounts.apply_limit(entry.renewal_data, login, ctx.now, entry.expires)
+            entry = msgspec.structs.replace(entry, renewal_data=renewal_data)
         if not await self._may_keep_policies(entry, login, mount):
             raise FailedPrecondition(f"the policies for this login have changed since the token was issued: {_LOG_IN}")
         facts = ctx.caller.facts if ctx.caller.entity_id == entry.entity_id else None
-        may_have_groups = facts is None or facts.groups
+        may_have_groups = facts is None or facts.groups or facts.lapsed_groups
         if entry.entity_id and (login.groups or may_have_groups):
             identities = self._tree.view(identity_prefix(self._scope))
             await refresh_groups(identities, entry.entity_id, mount.accessor, login.groups)

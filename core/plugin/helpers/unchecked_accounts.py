@@ -11,9 +11,13 @@ import msgspec
 
 from holdfast.core.outbound.fallbacks import FALLBACK_S_MAX
 from holdfast.core.request import Login
+from holdfast.proto.errors import FailedPrecondition
 
 UNCHECKED_SINCE = ":unchecked_since"
 """The key of the mark in `Login.known`. Its value is a Unix time."""
+
+RENEWABLE_UNTIL = ":renewable_until"
+"""The key of the Unix time beyond which the latest renewal may not extend the token, if that renewal was marked."""
 
 
 def mark_unchecked(login: Login, now: datetime) -> Login:
@@ -21,15 +25,21 @@ def mark_unchecked(login: Login, now: datetime) -> Login:
     return msgspec.structs.replace(login, known={**login.known, UNCHECKED_SINCE: str(int(now.timestamp()))})
 
 
-def with_latest_mark(renewal_data: Mapping[str, str], renewal: Login) -> dict[str, str]:
-    """Return a token's `renewal_data` after a renewal."""
-    if UNCHECKED_SINCE in renewal.known:
-        return {UNCHECKED_SINCE: renewal.known[UNCHECKED_SINCE], **renewal_data}
-    return {name: value for name, value in renewal_data.items() if name != UNCHECKED_SINCE}
+def apply_limit(
+    renewal_data: Mapping[str, str], renewal: Login, now: datetime, expires: datetime | None
+) -> dict[str, str]:
+    """Return a token's `renewal_data` after a renewal. Raises FailedPrecondition if it has been unchecked for too long.
 
-
-def find_deadline(renewal_data: Mapping[str, str], renewal: Login) -> int | None:
-    """Return the Unix time beyond which no renewal extends a token, or None if its account has been checked."""
-    if UNCHECKED_SINCE not in renewal_data:
-        return None
-    return int(renewal_data[UNCHECKED_SINCE]) + (renewal.max_ttl_s or renewal.explicit_max_ttl_s or FALLBACK_S_MAX)
+    expires: the token's expiry before the renewal, which the limit does not shorten.
+    """
+    others = {name: value for name, value in renewal_data.items() if name not in (UNCHECKED_SINCE, RENEWABLE_UNTIL)}
+    if UNCHECKED_SINCE not in renewal.known:
+        return others
+    since = renewal_data.get(UNCHECKED_SINCE, renewal.known[UNCHECKED_SINCE])
+    limit_s = renewal.max_ttl_s or renewal.explicit_max_ttl_s or FALLBACK_S_MAX
+    if int(since) + limit_s <= now.timestamp():
+        raise FailedPrecondition(
+            f"the token's account has not been confirmed by its provider for {limit_s} s: log in again"
+        )
+    until = max(int(since) + limit_s, 0 if expires is None else int(expires.timestamp()))
+    return {**others, UNCHECKED_SINCE: since, RENEWABLE_UNTIL: str(until)}

@@ -92,7 +92,7 @@ topologySpreadConstraints: []  # default: spread over zones where possible
 
 serviceAccount:
   annotations: {}  # for workload identity, such as eks.amazonaws.com/role-arn
-  authDelegator: true  # lets the kubernetes auth method review tokens
+  authDelegator: true  # lets the kubernetes auth method review tokens and read service accounts
 
 service:
   type: ClusterIP

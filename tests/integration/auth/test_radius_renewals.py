@@ -88,12 +88,3 @@ async def test_password_is_neither_returned_nor_logged(port: int) -> None:
         lookup = await node.ask("read", "auth/token/lookup-self", token=auth["client_token"])
         entity = await node.ask("read", f"identity/entity/id/{auth['entity_id']}")
         assert PASSWORD not in repr((auth, lookup, entity, await renew(node, auth), logs))
-
-
-@pytest.mark.parametrize("reauthenticate", [False, True])
-async def test_only_a_read_warns_about_unchecked_renewals(port: int, reauthenticate: bool) -> None:
-    node, _ = await log_in(port, reauthenticate=reauthenticate)
-    read = await node.core.handle(node.request("read", CONFIG))
-    assert bool(read.warnings) != reauthenticate
-    write = await node.core.handle(node.request("update", CONFIG, {"nas_port": 7}))
-    assert not write.warnings

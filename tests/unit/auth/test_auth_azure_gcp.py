@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
@@ -412,6 +413,19 @@ async def test_only_vault_mode_uses_the_nodes_azure_identity(cloud: Cloud, outsi
     await node.ask("update", "auth/azure/config", {"resource_manager_url": "https://other.test"})
     assert "write client_id" in await refused(node, "azure", identity(node))
     assert outside == [("169.254.169.254", ""), ("management.azure.com", "Bearer node")]
+
+
+@pytest.mark.parametrize("can_look_up", [False, True])
+async def test_gcp_renewals_end_after_24_hours_without_lookups(
+    google: GoogleCloud, outside: list[tuple[str, str]], can_look_up: bool
+) -> None:
+    node = await gcp(google, type="gce", bound_projects="shop")
+    await node.ask("update", "sys/config/vault-mode", {"enabled": can_look_up})
+    found = await login(node, "gcp", instance(google))
+    node.time += 24 * 3600
+    with nullcontext() if can_look_up else pytest.raises(FailedPrecondition, match="not been confirmed"):
+        await node.auth("auth/token/renew-self", token=found["client_token"])
+    assert bool(outside) == can_look_up
 
 
 async def copy_to_namespace(node: CoreNode, method: str, **role: Any) -> None:

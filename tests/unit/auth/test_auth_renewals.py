@@ -165,8 +165,11 @@ async def test_stopped_instance_cannot_renew_token(monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(api, "instance", silent)
     await renewed(node, found)
+    node.time += 24 * 3600
+    with pytest.raises(FailedPrecondition, match="not been confirmed"):
+        await renewed(node, found)
     monkeypatch.setattr(api, "instance", stopped)
-    with pytest.raises(FailedPrecondition, match="log in again"):
+    with pytest.raises(FailedPrecondition, match="no longer accepts"):
         await renewed(node, found)
 
 

@@ -14,4 +14,23 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:auth-delegator"}
 subjects:
   - {kind: ServiceAccount, name: {{ include "holdfast.name" . }}, namespace: {{ .Release.Namespace | quote }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: "{{ .Release.Namespace }}:{{ include "holdfast.name" . }}:renewals"
+  labels:
+    {{- include "holdfast.labels" . | nindent 4 }}
+rules:
+  - {apiGroups: [""], resources: [serviceaccounts], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: "{{ .Release.Namespace }}:{{ include "holdfast.name" . }}:renewals"
+  labels:
+    {{- include "holdfast.labels" . | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "{{ .Release.Namespace }}:{{ include "holdfast.name" . }}:renewals"}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "holdfast.name" . }}, namespace: {{ .Release.Namespace | quote }}}
 {{- end }}
