@@ -10,7 +10,7 @@ _READ_BYTES = 1 << 18
 _CONNECT_S = 30.0
 
 
-def context(ca_file: Path | None, protocol: str) -> ssl.SSLContext:
+def context(ca_file: Path | str | None, protocol: str) -> ssl.SSLContext:
     """Return a TLS context that trusts `ca_file` (or the system's CAs) and offers one ALPN protocol."""
     tls = ssl.create_default_context(cafile=str(ca_file) if ca_file else None)
     tls.set_alpn_protocols([protocol])

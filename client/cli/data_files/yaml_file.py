@@ -85,7 +85,7 @@ class _Reader:
             text = self._read_text(event)
             if event.style or event.tag:
                 return text
-            if not text and _HASH_VALUE.match(self._text, event.end_mark.index):
+            if not text and event.end_mark and _HASH_VALUE.match(self._text, event.end_mark.index):
                 raise self._error(event, _COMMENT)
             return json_codec.loads(text) if _LITERAL.fullmatch(text) else _KEYWORDS.get(text, text)
         if event.anchor or event.tag:
