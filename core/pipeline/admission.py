@@ -23,9 +23,10 @@ from holdfast.core.imports.access import check_import_operation, check_importer
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.moved_keys import follow_moves
+from holdfast.core.mounts.moved_secrets import explain_unrouted_read
 from holdfast.core.mounts.router import MatchedPath, Route, Router
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import mount_table
+from holdfast.core.mounts.table import find_mount_table, mount_table
 from holdfast.core.mounts.vault_rights import vault_rights
 from holdfast.core.namespaces import NamespacePath, api_lock
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
@@ -177,7 +178,9 @@ class Admission:
         except (NotFound, Unimplemented) as error:  # a worker process loads only some engines
             if call.is_remote:
                 raise HandOver from None
-            return error
+            if operation.writes or place.missing or isinstance(error, Unimplemented):
+                return error
+            return explain_unrouted_read(await find_mount_table(txn, place.scope), place.path, error)
         if call.is_remote and not is_listed(found.endpoint, operation):
             raise HandOver
         return found
