@@ -3,7 +3,7 @@
 A user or role gets a random ID when it is created. The core stores that ID with each login, and compares it at a
 renewal and for a subscription. `core/tokens/users.py` also compares it at every use of a person's token.
 
-An account that was imported, or created below feature level 9, has the empty ID, and so does whatever recorded none.
+An imported user, and any account from below feature level 9, has the empty ID, and so does whatever recorded none.
 Those tokens and aliases thus belong to the account that existed at the upgrade or the import, and to no later one.
 """
 
@@ -14,7 +14,7 @@ from typing import Protocol
 
 import msgspec
 
-ACCOUNT_ID = ":account_id"
+ACCOUNT_ID = ":stored_account"
 """The key of the ID in `Login.known`, and so in a token's `renewal_data`. It is absent for the empty ID."""
 
 UNDATED = datetime.fromtimestamp(0, UTC)
