@@ -226,7 +226,7 @@ class TokenEngine:
                 sudo=True,
             ),
             *role_paths(),
-            *import_paths(),
+            *import_paths(self._methods),
         )
         return with_effects(paths, _EFFECTS)
 

@@ -8,12 +8,15 @@ cleanup after the parent revokes it.
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from typing import Any
+
+import msgspec
 
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.core import response_codec
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import Kind, mount_table
+from holdfast.core.mounts.table import Kind, Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Base64,
@@ -35,6 +38,8 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import Networks, Objects, Policies
 from holdfast.core.plugin.helpers.imported import IMPORTED, ImportedMetadata, UnixTime
 from holdfast.core.plugin.helpers.json_data import encode_data
+from holdfast.core.plugin.internal.accounts import ACCOUNT_ID
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.names import paced, read_page, scan
 from holdfast.core.tokens import store, token_scope, vault_tokens
 from holdfast.core.tokens.batch import BATCH_PREFIX
@@ -98,11 +103,12 @@ _CUBBYHOLES: Mapping[str, Field] = {
 }
 
 
-def import_paths() -> Sequence[PathSpec]:
-    """Return the paths below `auth/token/import`."""
+def import_paths(methods: Mapping[str, Hooks]) -> Sequence[PathSpec]:
+    """Return the paths below `auth/token/import`. methods: the auth methods, by type."""
+    import_tokens = partial(_import_tokens, methods)
     operations = {
         "key": OperationSpec(_import_key, "Import the key that verifies Vault's tokens.", _KEY, imports=True),
-        "tokens": OperationSpec(_import_tokens, "Import service tokens.", _TOKENS, serialize=False, imports=True),
+        "tokens": OperationSpec(import_tokens, "Import service tokens.", _TOKENS, serialize=False, imports=True),
         "cubbyholes": OperationSpec(
             _import_cubbyholes, "Import cubbyhole secrets.", _CUBBYHOLES, serialize=False, imports=True
         ),
@@ -119,10 +125,11 @@ async def _import_key(ctx: HandlerContext, tree: StorageView) -> Response:
     return Response()
 
 
-async def _import_tokens(ctx: HandlerContext, tree: StorageView) -> Response:
+async def _import_tokens(methods: Mapping[str, Hooks], ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     view, namespaces = token_scope.request_store(ctx, tree), await stored_namespaces(tree)
-    mounts = (await mount_table(tree, ctx.scope)).mounts.values()
+    table = await mount_table(tree, ctx.scope)
+    mounts = table.mounts.values()
     uuids = {"": "", **{mount.accessor: mount.uuid for mount in mounts if mount.kind is Kind.AUTH}}
     async for item in paced(ctx.data["tokens"]):
         token = item["id"]
@@ -135,6 +142,8 @@ async def _import_tokens(ctx: HandlerContext, tree: StorageView) -> Response:
         parent_scope = namespaces.scope_of_token(item["parent"]) if item["parent"] else ctx.scope
         parent = await store.hash_of(view, item["parent"]) if item["parent"] and parent_scope == ctx.scope else ""
         entry, token_hash = _entry(item, parent, uuids[item["mount_accessor"]]), await store.hash_of(view, token)
+        if (mount := table.by_uuid.get(entry.mount)) is not None:
+            entry = await _with_account_id(tree, ctx.scope, mount, methods.get(mount.type, NO_HOOKS), entry)
         existing = await store.entry_at(view, token_hash)
         if existing is not None and existing.accessor != entry.accessor:
             raise AlreadyExists("this cluster has another token with the ID of an imported token: revoke it first")
@@ -144,6 +153,16 @@ async def _import_tokens(ctx: HandlerContext, tree: StorageView) -> Response:
         if item["wrapped"] is not None:
             wrapping.put(tree, AuthenticatedToken(token_hash, entry, ctx.scope), await _wrapped(item["wrapped"], entry))
     return Response()
+
+
+async def _with_account_id(txn: Transaction, scope: Scope, mount: Mount, hooks: Hooks, entry: TokenEntry) -> TokenEntry:
+    """Bind a login's token to the user or role that has its name now, which the import has created before it."""
+    if hooks.account_of_login is None:
+        return entry
+    account = await hooks.account_of_login({**entry.metadata, **entry.renewal_data}, txn.view(mount.records(scope)))
+    if not account.id:
+        return entry
+    return msgspec.structs.replace(entry, renewal_data={**entry.renewal_data, ACCOUNT_ID: account.id})
 
 
 async def _read_tokens(ctx: HandlerContext, tree: StorageView) -> Response:

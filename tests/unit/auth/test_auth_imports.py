@@ -47,6 +47,32 @@ async def import_user(node: CoreNode, name: str, password: str, cost: int, **fie
     await node.ask("update", f"auth/userpass/import/users/{name}", {"password_hash": hashed, **fields})
 
 
+async def test_imported_token_is_bound_to_the_role_that_the_import_created() -> None:
+    node = await importing(CoreNode(), "approle")
+    role = {"role_id": "web"}
+    await node.ask("update", "auth/approle/role/web", role)
+    accessor = (await node.ask("read", "sys/auth"))["approle/"]["accessor"]
+    login = {"mount_accessor": accessor, "login": {"role_name": "web"}, "path": "auth/approle/login"}
+    await import_token(node, SHORT_ID, renewable=True, **login)
+    await node.ask("update", "auth/token/renew-self", token=SHORT_ID)
+    await node.ask("delete", "auth/approle/role/web")
+    await node.ask("update", "auth/approle/role/web", role)
+    with pytest.raises(FailedPrecondition, match="created again"):
+        await node.ask("update", "auth/token/renew-self", token=SHORT_ID)
+
+
+async def test_imported_token_ends_with_its_imported_user() -> None:
+    node = await importing(CoreNode(), "userpass")
+    await import_user(node, "ann", "password", 4)
+    accessor = (await node.ask("read", "sys/auth"))["userpass/"]["accessor"]
+    await import_token(node, SHORT_ID, mount_accessor=accessor, meta={"username": "Ann"})
+    await node.ask("read", "auth/token/lookup-self", token=SHORT_ID)
+    await node.ask("delete", "auth/userpass/users/ann")
+    await node.ask("update", "auth/userpass/users/ann", {"password": "password"})
+    with pytest.raises(Unauthenticated):
+        await node.ask("read", "auth/token/lookup-self", token=SHORT_ID)
+
+
 class Work:
     """Counts the bcrypt rounds and the Argon2id hashes that the node computes."""
 
