@@ -57,7 +57,6 @@ class OwnerAccess:
     """What an owner may receive, in one state and until `expires`. It retains no transaction."""
 
     loss: Loss | None = None
-    warnings: tuple[str, ...] = ()
     event_types: frozenset[str] = frozenset()
     """The selected ones whose routes the owner may use."""
     has_attention: bool = False

@@ -103,8 +103,7 @@ class OwnerRights:
         async def explain(access: OwnerAccess) -> tuple[str, ...]:
             if access.loss is not None:
                 return (access.loss.text,)
-            of_filters = await self._read(lambda txn: Coverage(txn, subscription, access).list_warnings())
-            return (*of_filters, *access.warnings)
+            return tuple(await self._read(lambda txn: Coverage(txn, subscription, access).list_warnings()))
 
         return await self._ask(subscription, explain)
 
