@@ -6,6 +6,7 @@ from datetime import datetime
 from functools import partial
 
 from holdfast.core.attention import skipped_work
+from holdfast.core.identity import return_attempts
 from holdfast.core.leases import store
 from holdfast.core.leases.obligations import find_kept
 from holdfast.core.mounts import table
@@ -116,6 +117,7 @@ class MountChecks:
         checks += [(RESTORE_PREFIX, check) for check in attention_checks(self.declarations, txn)]
         checks.append((skipped_work.PREFIX, skipped_work.CHECK))
         checks.append((subscriptions.PREFIX, subscriptions.CHECK))
+        checks.append((return_attempts.PREFIX, return_attempts.attention_check(txn)))
         if reason := self._explain_purge_hold():
             checks.append((skipped_work.PREFIX, RecordCheck("", partial(_report_hold, reason))))
         return [Scan(check, AttentionContext(now), prefix, "", number) for number, (prefix, check) in enumerate(checks)]

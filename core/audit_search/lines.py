@@ -64,6 +64,7 @@ class _Request(msgspec.Struct, frozen=True, gc=False):
     data: msgspec.Raw = msgspec.field(default_factory=msgspec.Raw)
     remote_address: str = ""
     mount_type: str = ""
+    wrap_ttl: int = 0
 
 
 class _WrapInfo(msgspec.Struct, frozen=True, gc=False):
@@ -187,6 +188,7 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
     "token_namespace": attrgetter("auth.token_namespace"),
     "parameters": _describe_parameters,
     "wrap_ttl": attrgetter("response.wrap_info.ttl"),
+    "awaits_approval": lambda line: bool(line.response.wrap_info.ttl) and not line.request.wrap_ttl,
     "effect_paths": lambda line: tuple(effect.path for effect in line.effects),
     "minute": lambda line: line.time[:16],
 }

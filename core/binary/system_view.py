@@ -75,7 +75,7 @@ class SystemView:
                 name=entity.name,
                 aliases=aliases,
                 metadata=entity.metadata,
-                disabled=entity.disabled,
+                disabled=entity.disabled or entity.removed,
                 namespace_id=self._scope.id,
             )
         )

@@ -5,11 +5,19 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, delete_site_records, directory, directory_for_mount
+from holdfast.core.identity import effects, fields, listing, removed_people, return_attempts
+from holdfast.core.identity.context import (
+    alias_mounts,
+    delete_site_records,
+    directory,
+    directory_for_mount,
+    mounts,
+    store_of,
+)
 from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity, is_linked
+from holdfast.core.identity.removed_people import RemovedLogin
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -22,8 +30,10 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID
+from holdfast.core.tokens.users import load_user_id
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.view import View, transaction_of
 
 _FIELDS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
@@ -138,7 +148,28 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         await delete_site_records(ctx, view, [existing])
     if entities.site is not None:
         await entities.site.record(alias)
-    return Response(data={"id": alias.id, "canonical_id": entity.id})
+    warnings = await _note_return_attempts(ctx, view, alias, entity) if is_reassigned else ()
+    return Response(data={"id": alias.id, "canonical_id": entity.id}, warnings=warnings)
+
+
+async def _note_return_attempts(ctx: HandlerContext, view: StorageView, alias: Alias, owner: Entity) -> tuple[str, ...]:
+    """Return a warning for each removed person whose login an alias gives to another entity."""
+    return tuple(
+        [
+            return_attempts.note(ctx, view, person.entity.id, return_attempts.Write.ALIAS)
+            async for person, login in removed_people.find_by_name(store_of(view), alias.mount_accessor, alias.name)
+            if person.entity.id != owner.id and await _is_current(ctx, view, login)
+        ]
+    )
+
+
+async def _is_current(ctx: HandlerContext, view: StorageView, login: RemovedLogin) -> bool:
+    """Return False if the name of a removed login is no account's, or a later one's."""
+    assert isinstance(view, View), "only a node removes people"
+    for mount in (await mounts(view)).mounts.values():
+        if mount.accessor == login.mount_accessor and login.account_id is not None:
+            return await load_user_id(transaction_of(view), ctx.scope, mount, login.name) == login.account_id
+    return True
 
 
 async def _check_name_is_free(ctx: HandlerContext, view: StorageView, alias: Alias) -> None:

@@ -14,6 +14,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.external_groups import memberships_of
 from holdfast.core.identity.login_metadata import find_login_alias, with_login_metadata
 from holdfast.core.identity.provisional import provisional_prefix
+from holdfast.core.identity.removed_people import REMOVED
 from holdfast.core.identity_templates import AliasFacts, EntityPolicies, GroupFacts, Subject
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
@@ -99,7 +100,7 @@ async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> 
 
 
 async def policies_of(view: StorageView, entity_id: str, shared: SharedValues | None = None) -> EntityPolicies:
-    """Return an entity's policies and attributes. Raises PermissionDenied if the entity is disabled or deleted.
+    """Return an entity's policies and attributes. Raises PermissionDenied if it is disabled, removed or deleted.
 
     view: the identity store of the token's namespace. Reads only the entity, its groups and their ancestors.
     shared: given if the result will be cached.
@@ -108,6 +109,8 @@ async def policies_of(view: StorageView, entity_id: str, shared: SharedValues | 
     entity = await directory.moved(entity_id)
     if entity is None:
         raise PermissionDenied("the token's entity has been deleted: log in again")
+    if entity.removed:
+        raise PermissionDenied(REMOVED)
     if entity.disabled:
         raise PermissionDenied("the token's entity is disabled: ask an operator to enable it (identity/entity)")
     direct, inherited, lapsed = await memberships_of(directory, entity)

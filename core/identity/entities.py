@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, delete_site_records, directory
+from holdfast.core.identity import deleted_entities, effects, fields, listing, return_attempts
+from holdfast.core.identity.context import alias_mounts, delete_site_records, directory, store_of
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.external_groups import memberships_of
 from holdfast.core.identity.letter_case import reject_other_case
@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, STORES_NOTHING
 from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.storage.view import View, transaction_of
 
 BATCH_MAX = 100
 """The maximum number of entities in one batch delete."""
@@ -119,7 +120,7 @@ def _operations(write: OperationSpec) -> dict[Operation, OperationSpec]:
     return {
         Operation.READ: OperationSpec(_read, "Read an entity."),
         Operation.UPDATE: write,
-        Operation.DELETE: OperationSpec(_delete, "Delete an entity. Its tokens are rejected afterwards."),
+        Operation.DELETE: OperationSpec(_delete, "Delete an entity. Its tokens and their leases are revoked."),
     }
 
 
@@ -150,6 +151,7 @@ async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, 
         "metadata": fields.metadata_as_written(ctx, entity),
         "policies": sorted(fields.policies_as_written(entity)),
         "disabled": entity.disabled,
+        "removed": entity.removed,
         "aliases": [fields.alias_to_response(ctx, alias, entity.id, table) for alias in entity.aliases],
         "direct_group_ids": [group.id for group in direct],
         "inherited_group_ids": [group.id for group in inherited],
@@ -191,11 +193,13 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if before is not None and before.name != entity.name:
         entity = with_former_names(entity, [before.name])
     await entities.put_entity(entity, before)
+    warnings = ()
+    if entity.removed and ctx.data.get("disabled") is False:
+        warnings = (return_attempts.note(ctx, view, entity.id, return_attempts.Write.ENTITY),)
     if before is not None and ctx.like_vault:
-        return Response()
-    return Response(
-        data={"id": entity.id, "name": entity.name, "aliases": [alias.id for alias in entity.aliases] or None}
-    )
+        return Response(warnings=warnings)
+    aliases = [alias.id for alias in entity.aliases] or None
+    return Response(data={"id": entity.id, "name": entity.name, "aliases": aliases}, warnings=warnings)
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
@@ -205,11 +209,16 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is None:
         other = await entities.entity_named(ctx.fields.get("name", ""), any_case=True)
         return await reject_other_case(ctx, other, effects.DELETE_ENTITY)
-    await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
-    entities.drop_entity(entity)
-    await delete_site_records(ctx, view, entity.aliases)
-    await entities.move_mfa_secrets(entity.id)
+    await _delete_entity(ctx, view, entity)
     return Response()
+
+
+async def _delete_entity(ctx: HandlerContext, view: StorageView, entity: Entity) -> None:
+    await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
+    if await deleted_entities.delete_entity(store_of(view), entity, ctx.now) and isinstance(view, View):
+        transaction_of(view).put(deleted_entities.signal_path(ctx.scope), b"")
+    await delete_site_records(ctx, view, entity.aliases)
+    await directory(view).move_mfa_secrets(entity.id)
 
 
 async def _batch_delete(ctx: HandlerContext, view: StorageView) -> Response:
@@ -219,10 +228,7 @@ async def _batch_delete(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("entity_ids is required: provide the IDs of the entities to delete", field="entity_ids")
     for id_ in entity_ids:
         if (entity := await entities.entity(id_)) is not None:
-            await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
-            entities.drop_entity(entity)
-            await delete_site_records(ctx, view, entity.aliases)
-            await entities.move_mfa_secrets(entity.id)
+            await _delete_entity(ctx, view, entity)
     return Response()
 
 
@@ -259,7 +265,8 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
 async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
     def info(_: str, entity: Entity) -> dict[str, Any]:
         aliases = [fields.alias_summary(ctx, alias, table) for alias in entity.aliases]
-        return {"name": entity.name, "readable_name": readable_name(entity), "aliases": aliases}
+        described = {"name": entity.name, "readable_name": readable_name(entity), "aliases": aliases}
+        return described | {"removed": True} if entity.removed else described
 
     entities, table = directory(view), await alias_mounts(ctx, view)
     return await listing.by_id(ctx, entities, "entity", find=entities.entity, info=info, what="entities")

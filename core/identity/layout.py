@@ -25,6 +25,10 @@ async def _find(path: str, load: Load) -> Owner | None:
         case ["entity" | "entity-groups", id_]:
             name = await _name_entity(id_, load)
             return Owner(kind="entity", record=f"entity/{id_}", path=f"entity/id/{id_}", name=name)
+        case ["removed", id_]:
+            if await load(f"entity/{id_}") is None:
+                return Owner(kind="removal", record=path, path=f"entity/id/{id_}")
+            return await _find(f"entity/{id_}", load)
         case ["group", id_]:
             return Owner(kind="group", record=path, path=f"group/id/{id_}", name=await _name_group(id_, load))
         case ["member", group, entity]:
@@ -47,5 +51,5 @@ LAYOUT = Layout(
     ObjectKind("client", "oidc/client/", indexes=("oidc/client-id/",)),
     ObjectKind("provider", "oidc/provider/"),
     find=_find,
-    derived=("entity-name/", "moved/", "alias", "group-name/", "group-alias", "imported-"),
+    derived=("entity-name/", "moved/", "alias", "group-name/", "group-alias", "imported-", "removed-", "deleted/"),
 )

@@ -10,6 +10,7 @@ from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.external_groups import with_reported_groups
 from holdfast.core.identity.names import is_displayable
 from holdfast.core.identity.records import Alias, Entity
+from holdfast.core.identity.removed_people import REMOVED
 from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import Login, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
@@ -47,12 +48,17 @@ async def entity_of_login(
     claimed_name: see `Login.claimed_name`. If it is empty or cannot be displayed, the alias keeps its last one.
     site: see `sites.site_of`.
 
-    Raises PermissionDenied if the entity of any of the names is disabled.
+    Raises PermissionDenied if the entity of any of the names is disabled or removed.
     """
     directory = Directory(view, site)
     entities = await entities_of_aliases(directory, mount_accessor, (name, *other_names))
-    if any(candidate.disabled for candidate in entities):
-        raise PermissionDenied("the entity of this login is disabled: ask an operator to enable it (identity/entity)")
+    for candidate in entities:
+        if candidate.removed:
+            raise PermissionDenied(REMOVED)
+        if candidate.disabled:
+            raise PermissionDenied(
+                "the entity of this login is disabled: ask an operator to enable it (identity/entity)"
+            )
     if len(entities) > 1:
         log.warning(
             "login_has_several_entities", used=entities[0].id, others=[candidate.id for candidate in entities[1:]]

@@ -34,8 +34,12 @@ async def merge(
     force: resolve remaining conflicts in favor of `into`, or else of the first of `others`.
 
     Raises FailedPrecondition for an unresolved conflict, and for merging a disabled entity into an enabled one, which
-    would re-enable its tokens and logins.
+    would re-enable its tokens and logins. A removed entity is never merged: its removal covers exactly its own logins.
     """
+    if any(entity.removed for entity in (into, *others)):
+        raise FailedPrecondition(
+            "one of the entities is a removed person's: remove the others too, or run `holdfast person restore` first"
+        )
     if not into.disabled and any(source.disabled for source in others):
         raise FailedPrecondition(
             "one of the entities is disabled, and merging would re-enable its tokens: enable it first, or"

@@ -8,8 +8,8 @@ PRESENTATION = EnginePresentation(
         *masked("client_secret token url barcode"),
         *unmasked("policies", refers_to=POLICY),
         *unmasked(
-            "method_id issuer disabled metadata custom_metadata alias aliases canonical_id mount_path mount_type"
-            " local group_ids direct_group_ids inherited_group_ids parent_group_ids member_entity_ids"
+            "method_id issuer disabled removed metadata custom_metadata alias aliases canonical_id mount_path"
+            " mount_type local group_ids direct_group_ids inherited_group_ids parent_group_ids member_entity_ids"
             " member_group_ids merged_entity_ids merged_from_canonical_ids namespace_id namespace_path"
             " modify_index key_info"
         ),

@@ -80,6 +80,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     metadata: dict[str, str] = {}
     policies: tuple[str, ...] = ()
     disabled: bool = False
+    removed: bool = False
+    """Whether its person was removed. No client writes it (`removed_people.py`)."""
     aliases: tuple[Alias, ...] = ()
     groups: tuple[str, ...] = ()
     merged: tuple[str, ...] = ()

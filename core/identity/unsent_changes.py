@@ -11,6 +11,7 @@ from contextlib import suppress
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from holdfast.core.identity import deleted_entities, removed_people
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.external_groups import with_standing_of
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
@@ -29,11 +30,12 @@ async def _split_entities(histories: Histories) -> AsyncIterator[ChangedObject]:
     by_entity: dict[str, dict[str, bytes | None]] = defaultdict(dict)
     async for path, record in paced(changed.items()):
         folder, *names = path.split("/")
-        if folder in ("entity", "entity-groups"):
+        if folder in ("entity", "entity-groups", removed_people.FOLDER):
             by_entity[names[0]][path] = record
     async for path, record in paced(changed.items()):
         folder, *names = path.split("/")
-        if folder == "member" and names[-1] in by_entity:  # otherwise only the group was deleted
+        # Otherwise only the group was deleted, or an old record was purged.
+        if folder in ("member", deleted_entities.FOLDER) and names[-1] in by_entity:
             by_entity[names[-1]][path] = record
     async for id_, records in paced(by_entity.items()):
         with suppress(BadRecord):  # its merge reports that
@@ -84,16 +86,38 @@ def _has_unsent_settings(merge: Merge, other: Entity | Group) -> bool:
     return other.settings_revision is UNSET or other.settings_revision > merge.context.replicated_revision
 
 
+async def _merge_removal(merge: Merge) -> None:
+    """Repeat a person's removal, or its end. No other change of their entity affects the removal."""
+    path = f"{removed_people.FOLDER}/{merge.name}"
+    if path not in merge.changed:
+        return
+    serving = await removed_people.load(merge.serving, merge.name)
+    other = await removed_people.load(merge.other, merge.name)
+    if other is not None:
+        is_missing = serving is None or not set(other.logins) <= set(serving.logins)
+        if is_missing and merge.propose(Step.RETIRE, "the person was removed, which rejects their logins and tokens"):
+            await removed_people.add(merge.serving, other)
+    elif serving is not None and serving.time >= merge.context.forked:
+        merge.propose(Step.MANUAL, "the primary has removed the person since, so they stay removed")
+    elif serving is not None and merge.propose(Step.CONFIGURE, "it lets a removed person return"):
+        await removed_people.restore(merge.serving, merge.name, merge.context.now)
+
+
 async def _merge_entity(merge: Merge) -> None:
+    await _merge_removal(merge)
     directory = Directory(merge.serving)
     path = f"entity/{merge.name}"
     serving = await directory.entity(merge.name)
     other = await Directory(merge.other).entity(merge.name)
     if merge.is_deleted(path):
         if serving is not None and merge.propose(Step.RETIRE, _DELETED):
-            directory.drop_entity(serving)
+            if merge.changed.get(f"{deleted_entities.FOLDER}/{serving.id}") is None:  # it was merged into another
+                directory.drop_entity(serving)
+            else:
+                await deleted_entities.delete_entity(merge.serving, serving, merge.context.now)
     elif other is None:
-        merge.report_deleted_by_serving()
+        if path in merge.changed or f"entity-groups/{merge.name}" in merge.changed:
+            merge.report_deleted_by_serving()
     elif serving is None:
         await _add_entity(merge, directory, other)
     else:
@@ -110,7 +134,10 @@ async def _add_entity(merge: Merge, directory: Directory, other: Entity) -> None
     # A merged entity's tokens would work again.
     merged = [Origin(f"entity/{id_}") for id_ in other.merged]
     if merge.propose_addition(Origin(f"entity/{other.id}", other.created), *merged):
-        await directory.put_entity(other)
+        person = await removed_people.load(merge.other, other.id)
+        await directory.put_entity(replace(other, removed=person is not None))
+        if person is not None:
+            await removed_people.add(merge.serving, person)
 
 
 def _parse_group_id(membership_path: str) -> str:
@@ -134,6 +161,7 @@ async def _combine_entities(merge: Merge, directory: Directory, serving: Entity,
         other,
         updated=max(serving.updated, other.updated),
         disabled=other.disabled or was_disabled_since,
+        removed=serving.removed,
         aliases=_combine_aliases(merge, serving, other),
         groups=_union(groups, joined),
         merged=_union(serving.merged, other.merged),
@@ -221,7 +249,10 @@ async def _join_new_parents(merge: Merge, directory: Directory, group: Group) ->
 
 ENTITIES = MergeRule(
     kind="identity",
-    owned=("entity/", "entity-groups/", "entity-name/", "moved/", "alias/", "alias-of/", "alias-case/", "member/"),
+    owned=(
+        *("entity/", "entity-groups/", "entity-name/", "moved/", "alias/", "alias-of/", "alias-case/", "member/"),
+        *(f"{removed_people.FOLDER}/", *removed_people.INDEXES, f"{deleted_entities.FOLDER}/"),
+    ),
     split=_split_entities,
     merge=_merge_entity,
     shares_batches=True,

@@ -4,12 +4,14 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
 from holdfast.core.fairness.queue import Tenant
 from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.leases.remnants import RemnantReports
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
@@ -109,8 +111,10 @@ class LeaseHooks:
         """
         revoke_many = self._engine(entries[0]).revoke_many
         assert revoke_many is not None, "the caller checks `many`"
-        contexts = [self._context(txn, entry, now, 0) for entry in entries]
+        remnants = RemnantReports()
+        contexts = [self._revocation_context(txn, entry, now, remnants) for entry in entries]
         outcomes = await self._call(revoke_many, contexts, txn, entries[0])
+        await remnants.store(txn, now)
         return {lease_id: None if error is None else _to_failure(error) for lease_id, error in dict(outcomes).items()}
 
     async def revoke(self, txn: Transaction, entry: LeaseEntry, now: datetime) -> None:
@@ -119,7 +123,9 @@ class LeaseHooks:
         if self._engine(entry).deferrable_folder:  # the engine must see what the request stored
             await deferred_writes.apply(txn, entry.mount, entry.ref)
         if revoke is not None:
-            await self._call(revoke, self._context(txn, entry, now, 0), txn, entry)
+            remnants = RemnantReports()
+            await self._call(revoke, self._revocation_context(txn, entry, now, remnants), txn, entry)
+            await remnants.store(txn, now)
 
     async def renew(
         self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int, compute: Compute = inline
@@ -139,6 +145,11 @@ class LeaseHooks:
         if engine is None:
             raise EngineFailed("NoEngine")
         return engine
+
+    def _revocation_context(
+        self, txn: Transaction, entry: LeaseEntry, now: datetime, remnants: RemnantReports
+    ) -> LeaseContext:
+        return replace(self._context(txn, entry, now, 0), report_remnant=partial(remnants.add, entry))
 
     def _context(self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int) -> LeaseContext:
         async def make_password(name: str, /, *, without: str = "") -> str:

@@ -39,6 +39,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     token_expires_at: the expiration of an owning batch token. `token` is then its parent, if any.
     auth_mount: the UUID of the auth method that issued an owning batch token. Disabling it revokes the lease.
     entity_id: the entity of the owning token, or "". Unset in data from below level 8.
+    creators: those of the owning token, if it is an orphan batch token that records them.
     mount: the UUID of the issuing mount.
     mount_type, mount_path, mount_view, options: the mount's properties when the lease was issued.
     generation: the number of prefix revocations before the lease was issued.
@@ -69,6 +70,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     user: User | msgspec.UnsetType = msgspec.UNSET
     """The user of `auth_mount` to whom that batch token was issued. Deleting the user revokes the lease."""
     entity_id: str | msgspec.UnsetType = msgspec.UNSET
+    creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     renewed: datetime | None = None
     renewable: bool = True
     options: dict[str, str] = {}

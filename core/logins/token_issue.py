@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
+from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional, removed_people
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.identity.sites import site_of
@@ -40,7 +40,7 @@ async def resolve_entity(
 ) -> tuple[str, EntityPolicies]:
     """Validate a login, and return its entity's ID and policies.
 
-    Raises PermissionDenied if the client address is outside the bound CIDRs or the entity is disabled, and
+    Raises PermissionDenied if the client address is outside the bound CIDRs or the person is disabled or removed, and
     FailedPrecondition for invalid token parameters.
     """
     if not contained(remote_address, login.bound_cidrs):
@@ -60,6 +60,7 @@ async def resolve_entity(
     names = (login.alias, *login.other_aliases)
     groups = login.groups or ()
     site = await site_of(txn, at.scope, at.mount)
+    await removed_people.check_login(identity, at.mount.accessor, login, site)
     if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups, site):
         identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata

@@ -107,6 +107,7 @@ async def register(
         auth_mount=own_mount,
         user=user or msgspec.UNSET,
         entity_id=holder.entity_id,
+        creators=msgspec.UNSET if admitted.token.hash else holder.creators,
         renewable=lease.renewable,
         private=private_bytes(lease, mount.type),
         unconfirmed_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if is_unconfirmed else None,

@@ -39,6 +39,7 @@ class Kind(enum.StrEnum):
     DEPENDENCY = enum.auto()
     TASK = enum.auto()
     SUBSCRIPTION = enum.auto()
+    ENTITY = enum.auto()
 
 
 class Reason(enum.StrEnum):
@@ -58,6 +59,7 @@ class Reason(enum.StrEnum):
     IRREVERSIBLE = enum.auto()
     HELD = enum.auto()
     NOT_DELIVERED = enum.auto()
+    REMOVED = enum.auto()
 
 
 @dataclass(frozen=True)

@@ -26,6 +26,12 @@ BINARY_PRIVATE_BYTES_MAX = 128 * 1024
 PRIVATE_BYTES_MAX = 16 * 1024
 """The maximum size of a lease's private data, in bytes of JSON."""
 
+type ReportRemnant = Callable[[str, str, int | None], None]
+"""Tells a person's removal of access that a successful revocation could not end.
+
+It takes what that is, the remedy, and its lifetime in seconds since the lease was issued, or None for no limit.
+"""
+
 
 @dataclass(frozen=True)
 class LeaseContext:
@@ -60,6 +66,8 @@ class LeaseContext:
     """That mount's storage prefix. For the core's own engines only."""
     compute: Compute = field(default=inline, repr=False)
     """For `renew`, that of the request."""
+    report_remnant: ReportRemnant = field(default=lambda _what, _remedy, _lifetime_s: None, repr=False)
+    """For a revocation. For the core's own engines only."""
 
 
 class RenewalRejected(FailedPrecondition):

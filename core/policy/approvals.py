@@ -139,7 +139,9 @@ async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingReq
     requester = await directory.moved(waiting.entity_id)
     for one in waiting.approvals:
         entity = await directory.moved(one.entity_id)
-        if entity is not None and not entity.disabled and (requester is None or entity.id != requester.id):
+        if entity is None or entity.disabled or entity.removed:
+            continue
+        if requester is None or entity.id != requester.id:
             groups = (await memberships_of(directory, entity)).current
             current = {name for group in groups for name in (group.id, group.name)}
             valid[entity.id] = msgspec.structs.replace(one, entity_id=entity.id, groups=one.groups & current)
@@ -296,8 +298,9 @@ async def _check_approver(txn: Transaction, waiting: PendingRequest, subject: Su
 
 
 async def _read_status(ctx: HandlerContext, tree: StorageView) -> Response:
+    assert isinstance(tree, Transaction)
     _, _, wrapped, waiting = await _load_pending(ctx, tree)
-    return Response(data=_describe(wrapped, waiting))
+    return Response(data=await _describe(tree, wrapped, waiting))
 
 
 async def _list_pending(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -306,7 +309,7 @@ async def _list_pending(ctx: HandlerContext, tree: StorageView) -> Response:
     async for token_hash, wrapped in store.scan_pending(tree, ctx.scope):
         token = await by_hash(token_store, token_hash, now=ctx.now)
         if token is not None and _is_visible(ctx, waiting := await load_pending_request(tree, wrapped)):
-            visible[token.entry.accessor] = _describe(wrapped, waiting)
+            visible[token.entry.accessor] = await _describe(tree, wrapped, waiting)
     page = await read_page(paced(sorted(key for key in visible if key > ctx.data["after"])), ctx.data["limit"])
     key_info = {accessor: visible[accessor] for accessor in page.keys}
     return Response(data={"keys": page.keys, "key_info": key_info}, warnings=page.warnings)
@@ -323,13 +326,16 @@ def _is_visible(ctx: HandlerContext, waiting: PendingRequest) -> bool:
     return subject.id == waiting.entity_id or any(not one.groups.isdisjoint(group_names) for one in waiting.factors)
 
 
-def _describe(wrapped: Wrapped, waiting: PendingRequest) -> dict[str, Any]:
+async def _describe(txn: Transaction, wrapped: Wrapped, waiting: PendingRequest) -> dict[str, Any]:
     """Describe a pending request without its parameters, which may be secret."""
+    scope = (await stored_namespaces(txn)).scope(waiting.namespace)
+    requester = None if scope is None else await Directory(txn.view(identity_prefix(scope))).moved(waiting.entity_id)
+    removed = {"removed": True} if requester is not None and requester.removed else {}
     return {
         "approved": waiting.approved,
         "request_path": wrapped.path,
         "request_operation": waiting.operation.value,
-        "request_entity": {"id": waiting.entity_id, "name": waiting.entity_name},
+        "request_entity": {"id": waiting.entity_id, "name": waiting.entity_name, **removed},
         "request_node": waiting.node,
         "authorizations": [{"entity_id": one.entity_id, "entity_name": one.entity_name} for one in waiting.approvals],
         "creation_time": rfc3339(wrapped.created),

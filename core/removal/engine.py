@@ -1,4 +1,4 @@
-"""`sys/person-removal`: finds a person, previews their removal, starts it, and reports its state."""
+"""`sys/person-removal`: finds a person, previews their removal, starts it, reports its state, and undoes it."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -8,8 +8,6 @@ from msgspec.structs import replace
 
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.parameters import period_fields, requested_period, requested_timeout_s
-from holdfast.core.identity import identity_prefix
-from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import Entity
 from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.mounts.router import SystemMount
@@ -18,20 +16,24 @@ from holdfast.core.plugin import (
     Boolean,
     Engine,
     HandlerContext,
+    IfEmpty,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
     StorageView,
     Text,
+    Texts,
 )
 from holdfast.core.plugin.effects import Effect, Via, with_effects
-from holdfast.core.removal import people, records, reports
+from holdfast.core.removal import accounts, exclusion, names, people, records, remaining, reports
 from holdfast.core.removal.exposure import ExposureSearch
 from holdfast.core.removal.holdings import HoldingsScan, Person, creation_hooks
-from holdfast.core.removal.records import Removal
+from holdfast.core.removal.people import Match
+from holdfast.core.removal.records import Remainder, Removal
 from holdfast.core.tokens import store
 from holdfast.proto.errors import FailedPrecondition, NotFound, Overloaded
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 MOUNT = "sys/person-removal/"
@@ -53,6 +55,10 @@ _START = {
         "Also revoke the orphan tokens, access keys and secret IDs that they created, and disable their rotations.",
         default=False,
     ),
+    "keep": Texts(
+        "The IDs or paths of what is to stay, out of the status's `remaining`. revoke_created spares these too.",
+        if_empty=IfEmpty.NOTHING,
+    ),
 }
 
 
@@ -63,14 +69,14 @@ def _on_entity(verb: str, operation: str, *routes: str) -> Sequence[Effect]:
 
 
 _READ = _on_entity("read", "read", "update preview", "read status/{id}")
-_DISABLE = _on_entity("write", "update", "update start")
+_WRITE = _on_entity("write", "update", "update start", "update restore")
 
 
 class RemovalEngine:
     """Serves `sys/person-removal` in every namespace. engines, methods: the plugins, by type."""
 
     type = "person-removal"
-    help = "Disables a person's entity, and revokes their tokens and leases in every cluster."
+    help = "Rejects a person's logins, and revokes their tokens and leases in every cluster."
     sole_routes = ("search",)
 
     def __init__(
@@ -103,8 +109,9 @@ class RemovalEngine:
                 serialize=False,
             ),
             "start": OperationSpec(
-                self._start, "Disable a person's entity, and start to revoke what they hold.", _START, frees=True
+                self._start, "Reject a person's logins, and start to revoke what they hold.", _START, frees=True
             ),
+            "restore": OperationSpec(_restore, "Let a removed person log in again.", _PERSON),
         }
         paths = (
             *(PathSpec(name, {Operation.UPDATE: one}, one.help, sudo=True, tree=True) for name, one in updates.items()),
@@ -117,36 +124,40 @@ class RemovalEngine:
                 tree=True,
             ),
         )
-        return with_effects(paths, (*_READ, *_DISABLE))
+        return with_effects(paths, (*_READ, *_WRITE))
 
     async def _preview(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
-        entity = await _find_one(ctx, txn)
-        await _authorize(ctx, _READ, entity)
+        match = await _find_one(ctx, txn)
+        await _authorize(ctx, _READ, match.entity)
         if self._previews >= PREVIEWS_MAX:
             raise Overloaded("too many previews are in progress on this node: retry shortly", retry_after_ms=1000)
         self._previews += 1
         try:
             # Unchecked: on a busy cluster, some record changes during every scan.
-            return Response(data=await txn.unchecked(self._describe(ctx, txn, entity)), audit_as_one_hash=True)
+            return Response(data=await txn.unchecked(self._describe(ctx, txn, match)), audit_as_one_hash=True)
         finally:
             self._previews -= 1
 
-    async def _describe(self, ctx: HandlerContext, txn: Transaction, entity: Entity) -> dict[str, Any]:
-        similar = await people.find_similar(txn, ctx.scope, entity)
-        person = Person(scope=ctx.scope, entity_ids=await people.find_entity_ids(txn, ctx.scope, entity.id))
+    async def _describe(self, ctx: HandlerContext, txn: Transaction, match: Match) -> dict[str, Any]:
+        entity_id = match.entity.id
+        stems = await people.find_stems(txn, match)
+        similar = await people.find_similar(txn, ctx.scope, stems, entity_id)
+        similar_accounts = await accounts.find_similar(txn, ctx.scope, stems)
+        person = Person(scope=ctx.scope, entity_ids=await people.find_entity_ids(txn, ctx.scope, entity_id))
         period = requested_period(ctx, DEFAULT_HOURS)
         deadline = asyncio.get_running_loop().time() + requested_timeout_s(ctx)
         scan = HoldingsScan(txn, person, self._hooks, ctx.now)
         scanning = asyncio.ensure_future(_finishes(scan, deadline))
         try:
-            exposure = await ExposureSearch(self._search, txn, person, period, deadline).run()
+            exposure = await ExposureSearch(self._search, txn, person, period, deadline).run(ctx.longest_ttl_s)
             is_finished = await scanning
         finally:
             scanning.cancel()
         return {
-            "person": await people.describe(txn, ctx.scope, entity),
+            "person": await people.describe(txn, match),
             "similar_entities": await _describe_matches(txn, similar),
+            "similar_accounts": similar_accounts[:MATCHES_MAX],
             **reports.describe_holdings(scan.found),
             "scan": {"finished": is_finished, "scanned": scan.scanner.scanned, "unreadable": scan.scanner.unreadable},
             **exposure,
@@ -155,47 +166,49 @@ class RemovalEngine:
 
     async def _start(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
-        before = await _find_one(ctx, txn)
-        await _reject_own_removal(ctx, txn, before)
-        await _authorize(ctx, _DISABLE, before, parameters={"disabled": True})
-        entity = before if before.disabled else replace(before, disabled=True, updated=ctx.now)
-        if entity is not before:
-            await Directory(txn.view(identity_prefix(ctx.scope))).put_entity(entity, before)
+        level = await txn.feature_level()
+        if kept := tuple(filter(None, ctx.data["keep"])):
+            level.require(FeatureLevel.V0_10, "keep")
+        match = await _find_one(ctx, txn)
+        entity = match.entity
+        await _reject_own_removal(ctx, txn, entity)
+        await _authorize(ctx, _WRITE, entity, parameters={"disabled": True})
+        unfinished = None if ctx.data["revoke_created"] else await self._find_unfinished_revocation(txn, match)
         removal = Removal(
             run=ctx.random_bytes(8).hex(),
             namespace_id=ctx.scope.id,
             entity_id=entity.id,
             merged_ids=entity.merged,
             time=ctx.now,
-            revokes_created=ctx.data["revoke_created"] or await self._is_revoking_created(ctx, txn, before),
+            revokes_created=ctx.data["revoke_created"] or unfinished is not None,
+            kept=tuple(dict.fromkeys((*kept, *(unfinished.kept if unfinished else ())))),
+            is_recorded=level >= FeatureLevel.V0_10,
         )
-        records.save_removal(txn, removal)
-        return await self._respond(ctx, txn, entity, removal)
+        await exclusion.exclude(txn, match, removal)
+        return await self._respond(ctx, txn, await _load(ctx, txn, entity.id), removal)
 
-    async def _is_revoking_created(self, ctx: HandlerContext, txn: Transaction, entity: Entity) -> bool:
-        """Return whether a removal with `revoke_created` is unfinished. A repetition must not cancel that part."""
-        if not entity.disabled:
-            return False
-        earlier = await records.load_removal(txn, records.key_of(ctx.scope, entity.id))
+    async def _find_unfinished_revocation(self, txn: Transaction, match: Match) -> Removal | None:
+        """Return an unfinished removal with `revoke_created`. A repetition must not cancel that part."""
+        if not await people.is_removed(txn, match):
+            return None
+        earlier = await records.load_removal(txn, records.key_of(match.scope, match.entity.id))
         if earlier is None or not earlier.revokes_created:
-            return False
-        status = await txn.unchecked(reports.describe_status(txn, earlier, self._list_other_clusters()))
-        return bool(status["state"] != "complete")
+            return None
+        is_finished = await txn.unchecked(reports.is_revoked_everywhere(txn, earlier, self._list_other_clusters()))
+        return None if is_finished else earlier
 
     async def _read_status(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
-        entity = await Directory(txn.view(identity_prefix(ctx.scope))).moved(ctx.fields["id"])
-        if entity is None:
-            raise NotFound("no entity has this ID in this namespace: search for the person by name")
-        await _authorize(ctx, _READ, entity)
-        removal = await records.load_removal(txn, records.key_of(ctx.scope, entity.id))
+        match = await _load(ctx, txn, ctx.fields["id"])
+        await _authorize(ctx, _READ, match.entity)
+        removal = await records.load_removal(txn, records.key_of(ctx.scope, match.entity.id))
         if removal is None:
             raise NotFound("no removal of this person was started: run `holdfast person remove`")
-        return await self._respond(ctx, txn, entity, removal)
+        return await self._respond(ctx, txn, match, removal)
 
-    async def _respond(self, ctx: HandlerContext, txn: Transaction, entity: Entity, removal: Removal) -> Response:
-        status = await txn.unchecked(reports.describe_status(txn, removal, self._list_other_clusters()))
-        return Response(data={"person": await people.describe(txn, ctx.scope, entity), **status})
+    async def _respond(self, ctx: HandlerContext, txn: Transaction, match: Match, removal: Removal) -> Response:
+        status = await txn.unchecked(reports.describe_status(txn, match, removal, self._list_other_clusters(), ctx.now))
+        return Response(data={"person": await people.describe(txn, match), **status})
 
     def _list_other_clusters(self) -> Mapping[str, str]:
         others = self._other_clusters()
@@ -204,21 +217,60 @@ class RemovalEngine:
 
 async def _search(ctx: HandlerContext, txn: StorageView) -> Response:
     assert isinstance(txn, Transaction)
-    matches = await txn.unchecked(people.find_people(txn, ctx.scope, ctx.data["person"]))
-    described = await _describe_matches(txn, matches)
-    return Response(data={"namespace": ctx.scope.path, "matches": described, "total": len(matches)})
+    found = await txn.unchecked(people.find_people(txn, ctx.scope, ctx.data["person"]))
+    similar = await txn.unchecked(_find_similar(ctx, txn, found.matches))
+    return Response(
+        data={
+            "namespace": ctx.scope.path,
+            "matches": await _describe_matches(txn, found.matches),
+            "total": len(found.matches),
+            "removed": await _describe_matches(txn, found.removed),
+            "similar": remaining.describe(similar, ctx.now),
+        }
+    )
 
 
-async def _describe_matches(txn: Transaction, matches: Sequence[people.Match]) -> list[dict[str, Any]]:
-    return [
-        await people.describe(txn, match.scope, match.entity) | {"matched_by": match.matched_by}
-        for match in matches[:MATCHES_MAX]
-    ]
+async def _find_similar(ctx: HandlerContext, txn: Transaction, matches: Sequence[Match]) -> list[Remainder]:
+    """Return what resembles a name that nobody has, or a person in a child namespace, whose status sees only that."""
+    if not matches:
+        return await remaining.find_similar(txn, ctx.scope, {names.stem(ctx.data["person"])} - {""})
+    match, *others = matches
+    if others or match.scope == ctx.scope:
+        return []
+    removal = await records.load_removal(txn, records.key_of(match.scope, match.entity.id))
+    kept = () if removal is None else removal.kept
+    return await remaining.find_similar(txn, ctx.scope, await people.find_stems(txn, match), match.entity.id, kept)
 
 
-async def _find_one(ctx: HandlerContext, txn: Transaction) -> Entity:
+async def _restore(ctx: HandlerContext, txn: StorageView) -> Response:
+    assert isinstance(txn, Transaction)
+    match = await _find_one(ctx, txn, prefers_removed=True)
+    await _authorize(ctx, _WRITE, match.entity, parameters={"disabled": False})
+    if not await people.is_removed(txn, match):
+        raise FailedPrecondition("this person is not removed, so nothing was changed: check the name")
+    await exclusion.restore(txn, match, ctx.now)
+    restored = await people.load_person(txn, ctx.scope, match.entity.id)
+    restored = restored or Match(ctx.scope, replace(match.entity, removed=False), is_deleted=True)
+    warnings = ()
+    if restored.entity.disabled:
+        warnings = ("their entity is also disabled, so they cannot log in until you write disabled=false to it",)
+    return Response(data={"person": await people.describe(txn, restored)}, warnings=warnings)
+
+
+async def _describe_matches(txn: Transaction, matches: Sequence[Match]) -> list[dict[str, Any]]:
+    return [await people.describe(txn, match) | {"matched_by": match.matched_by} for match in matches[:MATCHES_MAX]]
+
+
+async def _load(ctx: HandlerContext, txn: Transaction, entity_id: str) -> Match:
+    if (match := await people.load_person(txn, ctx.scope, entity_id)) is None:
+        raise NotFound("no entity has this ID in this namespace: search for the person by name")
+    return match
+
+
+async def _find_one(ctx: HandlerContext, txn: Transaction, *, prefers_removed: bool = False) -> Match:
     """Return the only entity that the request can mean, read as a precondition."""
-    matches = await txn.unchecked(people.find_people(txn, ctx.scope, ctx.data["person"]))
+    found = await txn.unchecked(people.find_people(txn, ctx.scope, ctx.data["person"]))
+    matches = found.removed if prefers_removed and found.removed else found.matches
     if len(matches) > 1:
         ids = ", ".join(match.entity.id for match in matches[:_IDS_IN_ERROR])
         raise FailedPrecondition(
@@ -233,7 +285,7 @@ async def _find_one(ctx: HandlerContext, txn: Transaction) -> Entity:
     if not matches:
         raise NotFound(
             "no entity has this name, email address, alias or ID: check the spelling. Someone who never logged in has"
-            " no entity and no token, so delete only their account"
+            f" no entity and no token, so delete only their account. {MOUNT}search lists those with a similar name"
         )
     return await people.confirm(txn, matches[0], ctx.data["person"])
 

@@ -17,9 +17,10 @@ from holdfast.core.plugin.internal.creations import Creation, CreationKind, Crea
 from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import scan
 from holdfast.core.policy_names import WRAPPING_POLICY
+from holdfast.core.removal.records import BATCH_TOKENS
 from holdfast.core.removal.scanning import Scanner
+from holdfast.core.tokens import batch_creators, global_store, store
 from holdfast.core.tokens import entries as token_entries
-from holdfast.core.tokens import global_store, store
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.decoding import decode_record
@@ -39,7 +40,9 @@ class Person:
     scope: Scope
     entity_ids: frozenset[str]
     until: datetime | None = None
-    """What was created later does not count, because the entity has been enabled again."""
+    """What was created later does not count, because the person has returned."""
+    kept: frozenset[str] = frozenset()
+    """The accessors and paths of the creations to ignore."""
 
     def covers(self, entity_ids: Iterable[str], created: datetime) -> bool:
         """Return whether something of these entities counts as the person's."""
@@ -81,8 +84,10 @@ class Holdings:
     subscriptions: list[Subscription] = field(default_factory=list)
     created_tokens: list[Token] = field(default_factory=list)
     created_leases: list[LeaseEntry] = field(default_factory=list)
-    """The leases of `created_tokens` and their descendants."""
+    """The leases of `created_tokens`, of their descendants, and of the orphan batch tokens that they created."""
     created_in_mounts: list[MountCreation] = field(default_factory=list)
+    batch_tokens_expire: datetime | None = None
+    """Until when an orphan batch token that they created may be valid. None if none is."""
     unknown: Counter[str] = field(default_factory=Counter)
     """By kind: the number of objects that may be the person's, because they do not record whose they are."""
 
@@ -124,6 +129,8 @@ class HoldingsScan:
             await self._scan_tokens(scope, table)
             if with_creations:
                 await self._scan_mounts(scope, table)
+        if with_creations and BATCH_TOKENS not in self._person.kept:
+            await self._find_batch_tokens()
         await self._scan_leases()
         await self._scan_subscriptions()
 
@@ -134,6 +141,8 @@ class HoldingsScan:
                 if scope == person.scope and person.covers((entry.entity_id,), entry.created):
                     target = self.found.tokens
                 elif entry.orphan and person.covers(entry.creators or (), entry.created):
+                    if not person.kept.isdisjoint((entry.accessor, scope.path + entry.path)):
+                        continue
                     target = self.found.created_tokens
                 else:
                     if _may_be_anyones(entry) and not entry.ended(self._now):
@@ -155,6 +164,8 @@ class HoldingsScan:
                     await self.scanner.count()
                     if creation.expires is not None and creation.expires <= self._now:
                         continue
+                    if not self._person.kept.isdisjoint((creation.accessor, scope.path + path + creation.path)):
+                        continue
                     if not isinstance(creation.creators, tuple):
                         self.found.unknown[creation.kind] += 1
                     elif self._person.covers(creation.creators, creation.created):
@@ -162,6 +173,14 @@ class HoldingsScan:
                         self.found.created_in_mounts.append(one)
             except BadRecord:
                 self.scanner.unreadable += 1
+
+    async def _find_batch_tokens(self) -> None:
+        for entity_id in sorted(self._person.entity_ids):
+            creator = await batch_creators.load_creator(self._txn, entity_id)
+            if creator is None or creator.expires <= self._now:
+                continue
+            if not await batch_creators.is_revoked(self._txn, [entity_id], self._now):
+                self.found.batch_tokens_expire = max(creator.expires, self.found.batch_tokens_expire or self._now)
 
     async def _scan_leases(self) -> None:
         person = self._person
@@ -174,7 +193,9 @@ class HoldingsScan:
             is_in_namespace = lease.tokens == token_store
             if lease.token in own or (is_in_namespace and person.covers((lease.entity_id or "",), lease.issued)):
                 self.found.leases.append(lease)
-            elif lease.token in created:
+            elif lease.token in created or (
+                BATCH_TOKENS not in person.kept and person.covers(lease.creators or (), lease.issued)
+            ):
                 self.found.created_leases.append(lease)
             elif is_in_namespace and _has_unknown_owner(lease):
                 self.found.unknown[BATCH_LEASE] += 1

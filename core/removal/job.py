@@ -12,30 +12,28 @@ from holdfast.cluster.changes import IdlePause
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.mount_index import MountIndex
-from holdfast.core.identity import identity_prefix
-from holdfast.core.identity.directory import Directory
 from holdfast.core.leases import expiration
 from holdfast.core.leases import store as lease_store
 from holdfast.core.leases.entries import LeaseEntry
-from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.notifications.records import Subscription
 from holdfast.core.pipeline.role import has_shared_key
 from holdfast.core.plugin import Engine, records
 from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.removal import exclusion, remaining, revoking
 from holdfast.core.removal import records as removals
 from holdfast.core.removal.holdings import Holdings, HoldingsScan, MountCreation, Person, Token, creation_hooks
-from holdfast.core.removal.people import find_entity_ids
-from holdfast.core.removal.records import REMOVALS, Phase, Progress, Removal
+from holdfast.core.removal.people import find_entity_ids, load_person
+from holdfast.core.removal.records import REMOVALS, Phase, Progress, Remainder, Removal
+from holdfast.core.removal.revoking import IDLE_S, TIMEOUT_S, pages
 from holdfast.core.scheduling.throttle import throttle
-from holdfast.core.tokens import global_store, store
-from holdfast.core.tokens.store import AuthenticatedToken
+from holdfast.core.tokens import batch_creators
 from holdfast.proto.errors import Conflict, Inconsistent
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.inconsistency import checked_job
 from holdfast.storage.transaction import Transaction
 
-IDLE_S = 1.0
 BUSY_S = 0.05
 
 _PROGRESS_S = 1.0
@@ -44,9 +42,7 @@ _PROGRESS_S = 1.0
 _RETRY_S = 10.0
 """How long a removal rests after it has met a damaged record. Each attempt scans all tokens and leases."""
 
-_PAGE = expiration.PAGE
 _CONFLICTS_MAX = 8
-_TIMEOUT_S = 10.0
 
 type _Step = Callable[[Transaction, Progress], Awaitable[Progress]]
 
@@ -54,7 +50,7 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class _Outdated(Exception):
-    """The removal was repeated or undone by a restore, or its entity was enabled or disabled, since the scan began."""
+    """The removal was repeated or undone by a restore, or the person returned or was shut out, since the scan began."""
 
 
 class RemovalJob:
@@ -88,6 +84,8 @@ class RemovalJob:
         self._can_write_shared = can_write_shared
         self._pending: list[str] = []
         self._retry_at_s: dict[str, float] = {}
+        self._converts = False
+        """Whether this leader converts the removals from below feature level 9."""
         self._watched = b""
         """The storage key of the removals, while `_pending` has all that are not completed."""
         self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
@@ -99,7 +97,9 @@ class RemovalJob:
         if not self._consensus.leader_term():
             return IdlePause(IDLE_S)
         await self._index.tables()  # calls `_clear` in a new term, and after a restore
-        if not self._watched:
+        converts = not self._is_secondary() and await self._transaction().feature_level() >= FeatureLevel.V0_10
+        if not self._watched or converts != self._converts:
+            self._converts = converts
             await self._list_removals()
         async for key in paced(list(self._pending)):
             if self._runtime.monotonic() < self._retry_at_s.get(key, 0.0):
@@ -139,6 +139,8 @@ class RemovalJob:
         txn = self._transaction()
         if (removal := await self._checked(txn, removals.load_removal(txn, key))) is None:
             return True
+        if self._converts and self._can_write_shared() and await self._complete_exclusion(removal):
+            return False  # the next turn reads it again
         progress = await self._checked(txn, removals.load_progress(txn, removal))
         while progress.phase in (Phase.SCANNING, Phase.REVOKING):
             progress = await self._scan_and_revoke(removal)
@@ -146,7 +148,34 @@ class RemovalJob:
             progress = await self._check_leases(removal)
         if progress.phase is not Phase.FINISHED:
             return False
-        return not progress.is_complete or await self._confirm(removal)
+        is_confirmed = not progress.is_complete or await self._confirm(removal)
+        return is_confirmed and (removal.is_recorded or not self._converts)
+
+    async def _complete_exclusion(self, removal: Removal) -> bool:
+        """Store what a removal lacks if it is from below feature level 9, or a failover. Return whether it did."""
+
+        async def evaluate(txn: Transaction) -> None:
+            scope = await revoking.find_scope(txn, removal.namespace_id)
+            if await removals.load_removal(txn, removal.key) != removal:
+                raise _Outdated
+            if scope is None:
+                if not removal.is_recorded:
+                    removals.save_removal(txn, replace(removal, is_recorded=True))
+            elif not removal.is_recorded:
+                await exclusion.convert(txn, scope, removal, self._runtime.now())
+            elif removal.revokes_batch_tokens and not await batch_creators.is_revoked(
+                txn, [removal.entity_id], removal.time
+            ):
+                entity_ids = (removal.entity_id, *removal.merged_ids)
+                batch_creators.revoke(txn, entity_ids)
+                if await _has_returned(txn, scope, removal):
+                    await batch_creators.allow_new(txn, entity_ids, removal.time)
+
+        txn = self._transaction()
+        await self._checked(txn, evaluate(txn))
+        if txn.writes:
+            await self._commit(txn)
+        return bool(txn.writes)
 
     # --- revoking
 
@@ -157,36 +186,32 @@ class RemovalJob:
             return await self._update(removal, None, partial(_change, phase=Phase.WAITING_FOR_LEASES))
         update = partial(self._update, removal, person)
         scan = HoldingsScan(txn, person, self._hooks, self._runtime.now())
-        await self._run_scan(txn, scan, update, with_creations=removal.revokes_created)
+        await self._run_scan(txn, scan, update)
         scanner = scan.scanner
         await update(partial(_change, phase=Phase.REVOKING, scanned=scanner.scanned, unreadable=scanner.unreadable))
         found = scan.found
         if not removal.revokes_created:
+            await update(partial(_note_created, removal, remaining.list_created(found)))
             found = Holdings(tokens=found.tokens, leases=found.leases, subscriptions=found.subscriptions)
         # Leases come first, because only its token links an older lease to the person.
-        for leases in _pages([*found.leases, *found.created_leases]):
+        for leases in pages([*found.leases, *found.created_leases]):
             await update(partial(self._revoke_leases, removal, leases))
-        for tokens in _pages(self._select_tokens(found.tokens)):
+        for tokens in pages(self._select_tokens(found.tokens)):
             await update(partial(_revoke_own_tokens, tokens))
         created_tokens = self._select_tokens(found.created_tokens)
-        for tokens in _pages(created_tokens):
+        for tokens in pages(created_tokens):
             await update(partial(_revoke_created_tokens, tokens))
-        for creations in _pages(found.created_in_mounts):
+        for creations in pages(found.created_in_mounts):
             await update(partial(self._revoke_creations, creations))
-        for subscriptions in _pages(found.subscriptions):
+        for subscriptions in pages(found.subscriptions):
             await update(partial(_delete_subscriptions, subscriptions))
         # Unlike the person's own tokens, an orphan could create another one behind the scan.
         return await update(partial(_change, phase=Phase.SCANNING if created_tokens else Phase.WAITING_FOR_LEASES))
 
     async def _run_scan(
-        self,
-        txn: Transaction,
-        scan: HoldingsScan,
-        update: Callable[[_Step], Awaitable[Progress]],
-        *,
-        with_creations: bool,
+        self, txn: Transaction, scan: HoldingsScan, update: Callable[[_Step], Awaitable[Progress]]
     ) -> None:
-        running = asyncio.ensure_future(self._checked(txn, scan.run(with_creations=with_creations)))
+        running = asyncio.ensure_future(self._checked(txn, scan.run(with_creations=True)))
         try:
             while not (await asyncio.wait([running], timeout=_PROGRESS_S))[0]:
                 await update(partial(_change, phase=Phase.SCANNING, scanned=scan.scanner.scanned))
@@ -195,7 +220,7 @@ class RemovalJob:
             running.cancel()
 
     def _select_tokens(self, tokens: Sequence[Token]) -> list[Token]:
-        return [token for token in tokens if not (token.is_global and self._is_secondary())]
+        return revoking.select_revocable(tokens, is_secondary=self._is_secondary())
 
     async def _revoke_leases(
         self, removal: Removal, leases: Sequence[LeaseEntry], txn: Transaction, progress: Progress
@@ -230,7 +255,7 @@ class RemovalJob:
         txn = self._transaction()
         refs = await all_names(txn, removals.leases_path(removal))
         revoked = await self._checked(txn, _select_revoked(txn, removal, refs))
-        for page in _pages(revoked):
+        for page in pages(revoked):
             await self._update(removal, None, partial(_stop_awaiting, removal, page))
         if len(revoked) < len(refs):
             return await removals.load_progress(txn, removal)
@@ -243,6 +268,8 @@ class RemovalJob:
         if await removals.is_confirmed(txn, removal, self._cluster_id()):
             return True
         removals.confirm(txn, removal, self._cluster_id())
+        created = await self._checked(txn, removals.load_created(txn, removal))
+        removals.save_created(txn, removal, created, self._cluster_id())
         return self._can_write_shared() and await self._commit(txn)
 
     # --- writing
@@ -253,7 +280,7 @@ class RemovalJob:
         async def evaluate(txn: Transaction) -> Progress:
             if await removals.load_removal(txn, removal.key) != removal:
                 raise _Outdated
-            if person is not None and await _is_enabled(txn, person.scope, removal) != (person.until is not None):
+            if person is not None and await _has_returned(txn, person.scope, removal) != (person.until is not None):
                 raise _Outdated
             progress = await step(txn, await removals.load_progress(txn, removal))
             removals.save_progress(txn, removal, progress)
@@ -267,7 +294,7 @@ class RemovalJob:
         raise _Outdated
 
     async def _commit(self, txn: Transaction) -> bool:
-        return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Conflicted)
+        return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=TIMEOUT_S), Conflicted)
 
     def _checked[T](self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
         return checked_job(txn, work, self._runtime.on_inconsistent)
@@ -276,23 +303,24 @@ class RemovalJob:
         return Transaction(self._consensus, self._barrier())
 
 
-def _pages[T](items: Sequence[T]) -> list[Sequence[T]]:
-    return [items[start : start + _PAGE] for start in range(0, len(items), _PAGE)]
-
-
 async def _load_person(txn: Transaction, removal: Removal) -> Person | None:
-    namespaces = await stored_namespaces(txn)
-    path = "" if removal.namespace_id == ROOT.id else namespaces.paths_by_id.get(removal.namespace_id)
-    if path is None or (scope := namespaces.scope(path)) is None:
+    if (scope := await revoking.find_scope(txn, removal.namespace_id)) is None:
         return None
     entity_ids = await find_entity_ids(txn, scope, removal.entity_id) | {*removal.merged_ids}
-    until = removal.time if await _is_enabled(txn, scope, removal) else None
-    return Person(scope=scope, entity_ids=entity_ids, until=until)
+    until = removal.time if await _has_returned(txn, scope, removal) else None
+    return Person(scope=scope, entity_ids=entity_ids, until=until, kept=frozenset(removal.kept))
 
 
-async def _is_enabled(txn: Transaction, scope: Scope, removal: Removal) -> bool:
-    entity = await Directory(txn.view(identity_prefix(scope))).moved(removal.entity_id)
-    return entity is not None and not entity.disabled
+async def _has_returned(txn: Transaction, scope: Scope, removal: Removal) -> bool:
+    person = await load_person(txn, scope, removal.entity_id)
+    return person is not None and not (person.is_deleted or person.entity.disabled or person.entity.removed)
+
+
+async def _note_created(
+    removal: Removal, created: Sequence[Remainder], txn: Transaction, progress: Progress
+) -> Progress:
+    removals.save_created(txn, removal, created)
+    return progress
 
 
 async def _change(_txn: Transaction, progress: Progress, **changes: object) -> Progress:
@@ -300,22 +328,13 @@ async def _change(_txn: Transaction, progress: Progress, **changes: object) -> P
 
 
 async def _revoke_own_tokens(tokens: Sequence[Token], txn: Transaction, progress: Progress) -> Progress:
-    await _revoke_tokens(txn, tokens)
+    await revoking.revoke_tokens(txn, tokens)
     return replace(progress, tokens=progress.tokens + sum(token.is_valid for token in tokens))
 
 
 async def _revoke_created_tokens(tokens: Sequence[Token], txn: Transaction, progress: Progress) -> Progress:
-    await _revoke_tokens(txn, tokens)
+    await revoking.revoke_tokens(txn, tokens)
     return replace(progress, creations=progress.creations + sum(token.is_valid for token in tokens))
-
-
-async def _revoke_tokens(txn: Transaction, tokens: Sequence[Token]) -> None:
-    for position, token in enumerate(tokens, 1):
-        await throttle(position)
-        view = global_store.view_of(txn, token.scope) if token.is_global else txn.view(store.tokens_prefix(token.scope))
-        if (entry := await store.entry_at(view, token.hash)) is not None:
-            revoke = global_store.revoke if token.is_global else store.revoke
-            await revoke(view, AuthenticatedToken(token.hash, entry))
 
 
 async def _delete_subscriptions(

@@ -4,12 +4,13 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
+from holdfast.core.leases import remnants
 from holdfast.core.leases import store as lease_store
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.removal import records
+from holdfast.core.removal import people, records, remaining
 from holdfast.core.removal.holdings import Holdings, MountCreation, Token, kind_of
-from holdfast.core.removal.records import Phase, Removal
+from holdfast.core.removal.records import BATCH_TOKENS, Phase, Removal
 from holdfast.storage.transaction import Transaction
 
 LISTED_MAX = 1000
@@ -26,6 +27,8 @@ def describe_holdings(found: Holdings) -> dict[str, Any]:
         *({"kind": kind_of(one.entry).value, **_describe_token(one)} for one in found.created_tokens if one.is_valid),
         *map(_describe_creation, found.created_in_mounts),
     ]
+    if found.batch_tokens_expire is not None:
+        created.append(_describe_batch_tokens(found.batch_tokens_expire))
     lists: dict[str, list[Any]] = {
         "tokens": sorted(tokens, key=lambda token: token["creation_time"]),
         "leases": [_describe_lease(lease) for lease in sorted(found.leases, key=lambda lease: lease.id)],
@@ -39,7 +42,15 @@ def describe_holdings(found: Holdings) -> dict[str, Any]:
     }
 
 
-async def describe_status(txn: Transaction, removal: Removal, other_clusters: Mapping[str, str]) -> dict[str, Any]:
+async def is_revoked_everywhere(txn: Transaction, removal: Removal, other_clusters: Mapping[str, str]) -> bool:
+    """Return whether every cluster has completed a removal's current run."""
+    confirmations = [await records.is_confirmed(txn, removal, id_) for id_ in other_clusters]
+    return all(confirmations) and (await records.load_progress(txn, removal)).is_complete
+
+
+async def describe_status(
+    txn: Transaction, person: people.Match, removal: Removal, other_clusters: Mapping[str, str], now: datetime
+) -> dict[str, Any]:
     """Return how far a removal has come. other_clusters: the description of each, by its ID."""
     progress = await records.load_progress(txn, removal)
     unconfirmed = [name for id_, name in other_clusters.items() if not await records.is_confirmed(txn, removal, id_)]
@@ -50,12 +61,14 @@ async def describe_status(txn: Transaction, removal: Removal, other_clusters: Ma
         lease = None if lease_id is None else await lease_store.load(txn.view(lease_store.LEASES_PREFIX), lease_id)
         if lease is not None and lease.is_outstanding():
             pending.append(_describe_lease(lease))
+    is_busy = progress.phase in (Phase.SCANNING, Phase.REVOKING)
+    left = [] if is_busy else await _find_remaining(txn, person, removal, other_clusters, now)
     if progress.phase is not Phase.FINISHED:
         state = progress.phase.value
-    elif progress.unreadable:
-        state = "incomplete"
+    elif unconfirmed and not progress.unreadable:
+        state = "waiting_for_clusters"
     else:
-        state = "waiting_for_clusters" if unconfirmed else "complete"
+        state = "incomplete" if progress.unreadable or left else "complete"
     return {
         "state": state,
         "start_time": rfc3339(removal.time),
@@ -66,6 +79,42 @@ async def describe_status(txn: Transaction, removal: Removal, other_clusters: Ma
         "deleted_subscriptions": list(progress.subscriptions),
         "pending_leases": pending,
         "unconfirmed_clusters": sorted(unconfirmed),
+        "remaining": left,
+        "kept": list(removal.kept),
+        "not_recalled": await _find_remnants(txn, removal, now),
+    }
+
+
+async def _find_remaining(
+    txn: Transaction, person: people.Match, removal: Removal, other_clusters: Mapping[str, str], now: datetime
+) -> list[dict[str, Any]]:
+    """Similar names are searched each time, but creations only by a run, because that reads every token."""
+    stems = await people.find_stems(txn, person)
+    similar = await remaining.find_similar(txn, person.scope, stems, person.entity.id, removal.kept)
+    rows = remaining.describe([*similar, *await records.load_created(txn, removal)], now)
+    listed = {row["id"] for row in rows}
+    for cluster_id, name in other_clusters.items():
+        theirs = await records.load_created(txn, removal, cluster_id)
+        rows += remaining.describe([one for one in theirs if one.id not in listed], now, name)
+    return rows
+
+
+async def _find_remnants(txn: Transaction, removal: Removal, now: datetime) -> list[dict[str, Any]]:
+    found = [one for id_ in (removal.entity_id, *removal.merged_ids) for one in await remnants.find(txn, id_, now)]
+    return [
+        {"path": one.path, "what": one.what, "remedy": one.remedy, "expire_time": _format_time(one.expires)}
+        for one in sorted(found, key=lambda one: one.path)
+    ]
+
+
+def _describe_batch_tokens(expires: datetime) -> dict[str, Any]:
+    return {
+        "kind": "orphan_batch_tokens",
+        "path": "auth/token/create",
+        "accessor": BATCH_TOKENS,
+        "display_name": "",
+        "creation_time": None,
+        "expire_time": rfc3339(expires),
     }
 
 

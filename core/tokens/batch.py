@@ -25,6 +25,7 @@ from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.token_origins import Ceiling, LoginAlias
+from holdfast.core.tokens import batch_creators
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import AuthenticatedToken, effective_expiration
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unavailable
@@ -33,6 +34,7 @@ from holdfast.storage.batch import Precondition
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.envelope import term_of
 from holdfast.storage.keyring import UnknownTerm
+from holdfast.storage.view import View, transaction_of
 
 BATCH_PREFIX = "hfb."
 
@@ -74,6 +76,8 @@ class _OptionalFields(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     login_alias: LoginAlias | msgspec.UnsetType = msgspec.UNSET
     renewal_data: dict[str, str] = {}
     """Only the ID of the token's user (`users.py`)."""
+    creators: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Only for an orphan (`batch_creators.py`)."""
 
 
 _NO_OPTIONAL_FIELDS = _OptionalFields()
@@ -130,12 +134,16 @@ class BatchTokens:
     async def authenticate(
         self, view: StorageView, token: str, *, mounted: Container[str], scope: Scope
     ) -> AuthenticatedToken | None:
-        """Decrypt a batch token, whether or not it has expired. Return None if it is not authentic."""
+        """Decrypt a batch token, whether or not it has expired. Return None if it is forged or revoked."""
         payload = await self._decrypt(token, scope)
         if payload is None:
             return None
         fields = {name: getattr(payload, name) for name in _FIELDS} | msgspec.structs.asdict(payload.optional)
         entry = TokenEntry(accessor="", type="batch", creation_ttl_s=payload.ttl_s, **fields)
+        if entry.creators:
+            assert isinstance(view, View), "only a node creates such a token"
+            if await batch_creators.is_revoked(transaction_of(view), entry.creators, entry.created):
+                return None
         expires_at = await effective_expiration(view, entry, mounted)
         return AuthenticatedToken("", entry, scope, identity=payload.identity, expires_at=expires_at)
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
-from holdfast.core.identity import entity_of_login, identity_prefix
+from holdfast.core.identity import entity_of_login, identity_prefix, removed_people
 from holdfast.core.identity.fields import ALIAS_NAME_BYTES_MAX
 from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts, with_token_tuning
@@ -30,6 +30,7 @@ from holdfast.core.plugin.internal.creations import Creators, creators_of
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import global_store, roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
+from holdfast.core.tokens.batch_creators import record_creators
 from holdfast.core.tokens.ceilings import FindRestricting, inherit_ceilings
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
 from holdfast.core.tokens.grants import Grant, GrantRules, VaultGrantRules
@@ -147,7 +148,7 @@ async def create_token(
         entry = await inherit_ceilings(ctx, tree, entry, find_restricting)
     identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
     if entry.type == TokenType.BATCH:
-        token = batch.seal(entry, ctx.scope)
+        token = batch.seal(await record_creators(tree, entry), ctx.scope)
     elif ctx.data.get("all_regions"):
         token, entry = await global_store.create(ctx, tree, entry)
     else:
@@ -175,6 +176,7 @@ async def _entity_of_alias(ctx: HandlerContext, tree: Transaction, role: TokenRo
     accessor = (await built_in_mounts(tree.view(ctx.scope.shared()), ctx.scope))[TOKEN_PATH].accessor
     identity = tree.view(identity_prefix(ctx.scope))
     login = await with_stored_spelling(identity, accessor, Login(alias=name, case_insensitive=True))
+    await removed_people.check_login(identity, accessor, login)
     return await entity_of_login(identity, accessor, login.alias, {}, ctx.now, ctx.random_bytes)
 
 

@@ -365,7 +365,7 @@ class AwsEngine:
 
         return Response(
             data={},
-            lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}),
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={"lifetime_s": ttl_s}),
             act=SideEffect(do=make, destination="sts", lifetime_s=lambda: ttl_s),
         )
 
@@ -393,6 +393,10 @@ class AwsEngine:
         """
         name = context.private.get("username")
         if not name:
+            remedy = (
+                "in IAM, revoke the role's active sessions, or deny what was issued before now (aws:TokenIssueTime)"
+            )
+            context.report_remnant("STS credentials", remedy, context.private.get("lifetime_s", context.ttl_s))
             return
         root = await load_root(view)
         found = await self._threads.undo(self._cloud.remove_user, root, name)

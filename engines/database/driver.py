@@ -1,7 +1,7 @@
 """Connection settings, and the interface of SQL drivers, on which `sql_users.py` implements `users.UserDriver`."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
@@ -48,6 +48,13 @@ class Target:
     """How long a connection may be reused."""
 
 
+UNSEEN_SESSIONS = (
+    "an open database session, which the connection's administrator lacks the privilege to see",
+    "end their sessions in the database, and grant PROCESS and CONNECTION_ADMIN to the administrator",
+)
+"""What `Revocation.report_unseen_sessions` reports, and the remedy."""
+
+
 class Revocation(NamedTuple):
     """How to revoke one dynamic user.
 
@@ -56,12 +63,14 @@ class Revocation(NamedTuple):
         authentication database of a MongoDB user.
     issuer: the result of `UserDriver.create`, if the lease has recorded one.
     age_s: the time since the user was issued.
+    report_unseen_sessions: to be called if the user may have sessions that the driver cannot find.
     """
 
     statements: Sequence[str] = ()
     hosts: Sequence[str] = ()
     issuer: str = ""
     age_s: float = 0
+    report_unseen_sessions: Callable[[], None] = lambda: None
 
 
 class Driver(Protocol):

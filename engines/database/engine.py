@@ -5,6 +5,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -70,7 +71,7 @@ from holdfast.engines.database.credential_types import (
     key_config,
 )
 from holdfast.engines.database.diagnostics import INVENTORY, diagnose_mount
-from holdfast.engines.database.driver import Revocation, Tls, name_servers, redact_url
+from holdfast.engines.database.driver import UNSEEN_SESSIONS, Revocation, Tls, name_servers, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
 from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed
 from holdfast.engines.database.records import (
@@ -733,7 +734,13 @@ class DatabaseEngine:
                 leases.setdefault((key, name), []).append(context.lease_id)
                 age_s = (context.now - context.issued).total_seconds()
                 _, users = databases.setdefault(key, (config, {}))
-                users[name] = Revocation(revocation, hosts, issuer=private.get("issuer", ""), age_s=age_s)
+                users[name] = Revocation(
+                    revocation,
+                    hosts,
+                    issuer=private.get("issuer", ""),
+                    age_s=age_s,
+                    report_unseen_sessions=partial(context.report_remnant, *UNSEEN_SESSIONS, None),
+                )
 
         async def drop(key: bytes, config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]

@@ -83,6 +83,8 @@ def _drop(target: Target, users: Mapping[str, Revocation], until: Deadline) -> M
             connected = lockout.kill_sessions(cursor, users, await_logins=True)
             if not lockout.can_see_sessions(cursor):
                 report_open_sessions("PROCESS and CONNECTION_ADMIN")  # only logged: there may be no sessions
+                for revocation in users.values():
+                    revocation.report_unseen_sessions()
             absent = {name for name in users if not accounts.get(name)}
             unconfirmed = absent if absent and _is_read_only(cursor) else set()
         except pymysql.Error as error:

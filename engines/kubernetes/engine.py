@@ -358,7 +358,11 @@ class KubernetesEngine:
             lifetime_s = limit_lifetime(token.lifetime_s, token.expiry, ctx.now)
             return {"service_account_token": token.jwt}
 
-        private = {"account": msgspec.to_builtins(for_revocation(account))} if account.role else {}
+        private = (
+            {"account": msgspec.to_builtins(for_revocation(account))}
+            if account.role
+            else {"lifetime_s": max(_TOKEN_S_MIN, ttl_s)}
+        )
         private |= issuing_server.lease_data(config.kubernetes_host)
         return Response(
             data={"service_account_name": account.name, "service_account_namespace": namespace},
@@ -415,6 +419,9 @@ class KubernetesEngine:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the objects created for a token. A token of an existing account cannot be revoked and only expires."""
         if "account" not in context.private:
+            remedy = "delete the service account and create it again, which ends all its tokens"
+            lifetime_s = context.private.get("lifetime_s", context.ttl_s)
+            context.report_remnant("a token of an existing service account", remedy, lifetime_s)
             return
         account = msgspec.convert(context.private["account"], Account)
         config = await deleted_connections.find_for_revocation(

@@ -23,6 +23,7 @@ from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.leases.other_clusters import may_have_leases
 from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin_host.plugin_host import PluginHost
+from holdfast.core.removal.deletions import DeletionJob
 from holdfast.core.removal.job import RemovalJob
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication
@@ -119,6 +120,14 @@ class Upkeep:
             can_write_shared=can_write_shared,
             index=index,
         )
+        self._deleted_entities = DeletionJob(
+            consensus,
+            barrier=barrier,
+            runtime=runtime,
+            is_secondary=replication.is_secondary,
+            can_write_shared=can_write_shared,
+            index=index,
+        )
         self._index_builder = IndexBuilder(
             consensus,
             engines=engines,
@@ -184,6 +193,7 @@ class Upkeep:
             Job("deferred writes", own(self._deferred.turn)),
             Job("lease queries", replicating(own(self._lease_queries))),
             Job("person removals", own(self._removals.turn)),
+            Job("deleted entities", own(self._deleted_entities.turn)),
             Job("usage", own(self._usage.turn)),
             Job("attention indexes", own(self._index_builder.turn)),
             Job("namespaces", self._namespaces),

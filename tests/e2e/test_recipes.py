@@ -293,7 +293,7 @@ def test_removed_user_keeps_no_token_and_no_database_user(recipe: Recipe, root: 
         assert {status(running, token) for token in tokens} == {200}
         entity = root.logical.write("auth/token/lookup", {"token": session}).data["entity_id"]
         root.logical.write(f"identity/entity/id/{entity}", {"metadata": {"email": "ann@example.com"}})
-        output = recipe.run("-dry-run")
+        output = recipe.run("-dry-run", exit_code=2)
         assert not server.users()
         assert orphan["accessor"] in output
         assert [status(running, token) for token in tokens] == [403, 403, 403, 200]
@@ -335,26 +335,18 @@ def test_removal_ends_batch_tokens_and_what_orphans_created(recipe: Recipe, root
     assert {status(running, token) for token in (batch_login, second["client_token"], *batches)} == {200}
 
     recipe.replacements["ann@example.com"] = "ann"
-    output = recipe.run("-dry-run")
+    output = recipe.run("-dry-run", exit_code=2)
+    assert "batch-tokens" in output
     assert all(created["accessor"] in output for created in (second, key, nested))
     (analyze,) = re.findall(r"`(holdfast token analyze .*?)`", (RECIPES / "remove-a-user.md").read_text())
     activity = recipe.shell.run(analyze.replace("ACCESSOR", second["accessor"]))
     assert "secret/data/shop/only-by-an-orphan" in activity
     assert "auth/token/create" in activity
-    output = recipe.run("-revoke-created")
+    recipe.run("-revoke-created")
     assert key["accessor"] not in root.logical.list("auth/token/accessors").data["keys"]
     assert status(running, nested["client_token"], "team/auth/token/lookup-self") == 403
-    assert [status(running, token) for token in (batch_login, second["client_token"], *batches)] == [403, 403, 200, 200]
-    assert "Orphan batch tokens" in output
-
-    (rotate,) = re.findall(r"`(holdfast operator rekey .*?)`", (RECIPES / "remove-a-user.md").read_text())
-    recipe.shell.run(rotate)
-    nonce = root.keys.rekey_status().nonce
-    *_, new = [root.keys.rekey_update(share, nonce) for share in running.shares[:3]]
-    for share in new.shares[:3]:
-        root.keys.rekey_verify(share, new.verification_nonce)
-    running.shares = new.shares
-    assert [status(running, token) for token in (*batches, unrelated)] == [403, 403, 200]
+    assert {status(running, token) for token in (batch_login, second["client_token"], *batches)} == {403}
+    assert status(running, unrelated) == 200
 
 
 def create_root_token(root: Client) -> Mapping[str, Any]:

@@ -22,6 +22,11 @@ def title_of(person: _Data) -> str:
     return f"{person['readable_name'] or 'the entity'} ({person['id']}{namespace})"
 
 
+def is_removed(person: _Data) -> bool:
+    """Return whether a person's removal is in effect. The previous release's nodes report only `disabled`."""
+    return bool(person.get("removed", person["disabled"]))
+
+
 def format_matches(matches: Sequence[_Data]) -> str:
     """Format the entities that have the same name."""
     rows = [
@@ -31,11 +36,33 @@ def format_matches(matches: Sequence[_Data]) -> str:
             one["namespace"] or "/",
             " ".join(one["auth_methods"]),
             one["matched_by"],
-            one["disabled"],
+            _describe_state(one),
         ]
         for one in matches
     ]
-    return log_table(["ID", "Name", "Namespace", "Auth Methods", "Matched By", "Disabled"], rows)
+    return log_table(["ID", "Name", "Namespace", "Auth Methods", "Matched By", "State"], rows)
+
+
+def _describe_state(person: _Data) -> str:
+    if person.get("removed"):
+        return "removed"
+    return "deleted" if person.get("deleted") else "disabled" if person["disabled"] else "active"
+
+
+def format_remaining(remaining: Sequence[_Data]) -> str:
+    """Format entities, accounts and creations that still have access."""
+    rows = [
+        [
+            one["kind"].replace("_", " "),
+            one["id"],
+            one["name"],
+            "" if one["path"] == one["id"] else one["path"],
+            short_time(one["expire_time"]) if one["expire_time"] else "",
+            one["cluster"],
+        ]
+        for one in remaining
+    ]
+    return log_table(["Kind", "ID", "Name", "Path", "Expires", "Cluster"], rows)
 
 
 def format_preview(preview: _Data, *, revokes_created: bool) -> str:
@@ -44,8 +71,8 @@ def format_preview(preview: _Data, *, revokes_created: bool) -> str:
     totals = preview["totals"]
     methods = ", ".join(person["auth_methods"]) or "no auth method"
     summary = (
-        f"Person: {title_of(person)}, with {methods}{', already disabled' if person['disabled'] else ''}\n"
-        f"A removal disables the entity, revokes {_count(totals['tokens'], 'token')} with their children and"
+        f"Person: {title_of(person)}, with {methods}; {_describe_state(person)}\n"
+        f"A removal rejects their logins, revokes {_count(totals['tokens'], 'token')} with their children and"
         f" {_count(totals['leases'], 'lease')}, and deletes {_count(totals['subscriptions'], 'subscription')}."
     )
     sections = [summary]
@@ -56,20 +83,23 @@ def format_preview(preview: _Data, *, revokes_created: bool) -> str:
         sections.append(log_table(["Lease", "Expires"], [[one["lease_id"], _expiry(one)] for one in leases]))
     if subscriptions := preview["subscriptions"]:
         sections.append(log_table(["Subscription"], [[path] for path in subscriptions]))
-    return "\n\n".join([*sections, format_remains(preview, revokes_created=revokes_created)])
-
-
-def format_remains(preview: _Data, *, revokes_created: bool = False) -> str:
-    """Format what a person created and may have copied, and what cannot be known."""
-    sections = [
+    sections += [
         _format_similar(preview),
         _format_created(preview, revokes_created=revokes_created),
+        _format_not_recalled(preview.get("not_recalled") or ()),
+        *_format_exposure(preview),
+    ]
+    return "\n\n".join(filter(None, sections))
+
+
+def _format_exposure(preview: _Data) -> list[str]:
+    """Return the sections on what a person may have copied, and on what cannot be known."""
+    return [
         _format_batch_tokens(preview),
         _format_secrets(preview),
         _format_certificates(preview),
         "\n".join(f"Not known: {doubt}." for doubt in _list_doubts(preview)),
     ]
-    return "\n\n".join(filter(None, sections))
 
 
 def format_progress(status: _Data) -> str:
@@ -87,6 +117,8 @@ def format_progress(status: _Data) -> str:
             )
         case "waiting_for_clusters":
             return f"Waiting for {', '.join(status['unconfirmed_clusters'])}"
+        case "incomplete" if not status["unreadable"]:
+            return "Some access may still be theirs"
         case "incomplete":
             return (
                 f"{_count(status['unreadable'], 'record')} could not be read: see `holdfast operator diagnose`, and"
@@ -95,24 +127,40 @@ def format_progress(status: _Data) -> str:
     return str(status["state"])
 
 
-def format_status(status: _Data) -> str:
-    """Format the result of a removal, or how far it has come."""
+def format_status(status: _Data, preview: _Data | None = None) -> str:
+    """Format the result of a removal, or how far it has come. preview: from after the removal."""
+    not_recalled = [*status.get("not_recalled", ()), *((preview or {}).get("not_recalled") or ())]
+    sections = [_format_summary(status)]
+    if remaining := status["remaining"]:
+        sections.append(
+            "These KEEP their access. Remove each entity, delete each account, and add -revoke-created for the rest;"
+            f" or name an ID in -keep. Then repeat `holdfast person remove`:\n{format_remaining(remaining)}"
+        )
+    sections += [_format_not_recalled(not_recalled), *(_format_exposure(preview) if preview else ())]
+    return "\n\n".join(filter(None, sections))
+
+
+def _format_summary(status: _Data) -> str:
     person = status["person"]
     revoked = status["revoked"]
-    if not person["disabled"]:
-        summary = f"The entity of {title_of(person)} was enabled again after its removal."
+    if not is_removed(person):
+        summary = f"{title_of(person)} was restored after their removal."
     elif status["state"] == "complete":
         summary = f"Removed {title_of(person)}."
     else:
         summary = (
-            f"Disabled {title_of(person)}, but the removal is not complete. {format_progress(status)}.\n"
+            f"Locked out {title_of(person)}, but the removal is not complete. {format_progress(status)}.\n"
             f"Follow it with `holdfast person status {person['id']}`."
         )
     counts = [_count(revoked["tokens"], "token"), _count(revoked["leases"], "lease")]
     if status["revoke_created"]:
         counts.append(f"{revoked['created']:,} of the objects that they created")
-    verb = "Revoked" if status["state"] in ("complete", "waiting_for_clusters") else "Revoked or queued"
+    verb = "Revoked" if status["state"] in ("complete", "incomplete", "waiting_for_clusters") else "Revoked or queued"
     lines = [summary, f"{verb} in this cluster: {', '.join(counts)}."]
+    if person.get("deleted"):
+        lines.append("Their entity had been deleted, which also revokes its tokens and leases.")
+    if kept := status.get("kept"):
+        lines.append(f"Kept: {', '.join(kept)}.")
     lines += [f"Deleted the subscription {path}." for path in status["deleted_subscriptions"]]
     if clusters := status["unconfirmed_clusters"]:
         lines.append(f"Not confirmed by {', '.join(clusters)}: see `holdfast operator replication status`.")
@@ -123,10 +171,23 @@ def format_status(status: _Data) -> str:
 
 
 def _format_similar(preview: _Data) -> str:
-    if not (similar := preview["similar_entities"]):
+    sections = []
+    if similar := preview["similar_entities"]:
+        advice = "Check whose each is, and remove theirs by its ID"
+        sections.append(f"Entities with a similar name, which KEEP their access. {advice}:\n{format_matches(similar)}")
+    if accounts := preview.get("similar_accounts"):
+        table = log_table(["Account"], [[path] for path in accounts])
+        sections.append(f"Unused accounts with a similar name, which KEEP their access. Delete theirs:\n{table}")
+    if elsewhere := preview["similar_elsewhere"]:
+        sections.append(f"Similar names in other namespaces, which KEEP their access:\n{format_remaining(elsewhere)}")
+    return "\n\n".join(sections)
+
+
+def _format_not_recalled(items: Sequence[_Data]) -> str:
+    if not items:
         return ""
-    advice = "Check whose each is, and remove theirs by its ID"
-    return f"Entities with a similar name, which KEEP their access. {advice}:\n{format_matches(similar)}"
+    lines = [f"- {one['what']} from {one['path']}, {_describe_end(one)}. Remedy: {one['remedy']}." for one in items]
+    return "Holdfast CANNOT RECALL these, which they may still have:\n" + "\n".join(lines)
 
 
 def _format_created(preview: _Data, *, revokes_created: bool) -> str:
@@ -142,8 +203,7 @@ def _format_created(preview: _Data, *, revokes_created: bool) -> str:
 
 
 def _format_batch_tokens(preview: _Data) -> str:
-    if (tokens := preview["orphan_batch_tokens"]) is None:
-        return f"Orphan batch tokens that they created: {_describe_absence(preview, 'orphan_batch_tokens')}."
+    tokens = [one for one in preview["orphan_batch_tokens"] or () if not one.get("revocable")]
     if not tokens:
         return ""
     rows = [
@@ -151,7 +211,8 @@ def _format_batch_tokens(preview: _Data) -> str:
         for one in tokens
     ]
     return (
-        "Orphan batch tokens that they created. These work until they expire, unless you end all batch tokens with"
+        "Orphan batch tokens that they created, and that do not record it. These work until they expire, unless you"
+        " end all batch tokens with"
         " `holdfast operator rekey -init -rotate-root-key`. Either way, you must revoke their leases yourself:\n"
         + log_table(["Path", "Created", "Expires"], rows)
     )
@@ -196,6 +257,8 @@ def _list_doubts(preview: _Data) -> Iterator[str]:
     if unknown := preview["unknown_owner"]:
         counts = ", ".join(_count(count, _UNKNOWN_OWNER.get(kind, kind)) for kind, count in unknown.items())
         yield f"whether any of these is theirs, because they are imported or too old to record it: {counts}"
+    if preview["orphan_batch_tokens"] is None:
+        yield "their SSH certificates, identity and cloud tokens, and older batch tokens, because there is no audit log"
     for gap in preview["audit"]["gaps"]:
         period = f"from {short_time(gap['start'])} to {short_time(gap['end'])}"
         yield f"their requests to {gap['node'] or 'all nodes'} {period}: {gap['message']}"
@@ -207,6 +270,10 @@ def _list_doubts(preview: _Data) -> Iterator[str]:
 
 def _count(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _describe_end(item: _Data) -> str:
+    return f"until {short_time(item['expire_time'])}" if item["expire_time"] else "without an expiry"
 
 
 def _expiry(item: _Data) -> str:

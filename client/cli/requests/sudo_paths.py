@@ -75,6 +75,7 @@ SUDO_PATHS: dict[str, str] = {
     "sys/network-rules/rule/*/promote": "write",
     "sys/notifications/config": "read write",
     "sys/person-removal/preview": "write",
+    "sys/person-removal/restore": "write",
     "sys/person-removal/search": "write",
     "sys/person-removal/start": "write",
     "sys/person-removal/status/*": "read",

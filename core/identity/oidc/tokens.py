@@ -121,7 +121,7 @@ async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
     if not str(payload.get("iss")).endswith(f"/v1/{ctx.scope.path}identity/oidc"):
         return _inactive("error validating claims: the token has another issuer")
     entity = await directory(view).moved(str(payload.get("sub")))
-    if entity is None or entity.disabled:
+    if entity is None or entity.disabled or entity.removed:
         return _inactive("entity was not found" if entity is None else "entity is disabled")
     return as_json({"active": True})
 

@@ -63,7 +63,7 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
     restored: bytes = b""
     """The digest of its record as the restore left it."""
     was_disabled: bool = False
-    """Whether it is an entity that the restore enabled."""
+    """Whether it is an entity that the restore enabled, or whose person's removal it undid."""
     found: datetime | None = None
     """For a mount or namespace: when the restore compared it."""
     format: int = FORMAT
@@ -108,7 +108,7 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
         """Return False once the change is known to have been repeated. Another write to the object proves nothing."""
         if self.was_disabled:
             entity = await records.find(txn, self.record, Entity)
-            return entity is not None and not entity.disabled
+            return entity is not None and not (entity.disabled or entity.removed)
         current = await self.read_digest(txn)
         if self.effect is Effect.REMOVED:
             return current == ABSENT and not await self._has_successor(txn)

@@ -26,6 +26,7 @@ from holdfast.core.recovery.restore.difference_search import State
 from holdfast.core.recovery.restore.records import PREFIX, Declarations, MountRef
 from holdfast.core.recovery.restore.undone import ABSENT, UNDONE_FOLDERS, UNKNOWN, Effect, UndoneChange
 from holdfast.core.removal import records as removals
+from holdfast.core.removal_state import STATE_NAME
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.storage.paths import local_path
 
@@ -38,7 +39,7 @@ _BOOKKEEPING = (
     "plugin-reloads",
     "strict-requests",  # a setting of 0.9.0, which has no effect
     removals.REMOVALS_NAME,
-    removals.STATE_NAME,
+    STATE_NAME,
 )
 """The areas of the core that have no object of their own. The tables are compared by entry."""
 
@@ -292,7 +293,7 @@ class UndoneSearch:
             return
         if change.kind == "entity" and change.effect is Effect.REWOUND:
             real = await records.find(self.replaced.begin(), change.record, Entity)
-            is_disabled = real is not None and real.disabled
+            is_disabled = real is not None and (real.disabled or real.removed)
             if is_disabled and await replace(change, was_disabled=True).is_open(self.snapshot.begin()):
                 change = replace(change, was_disabled=True)
         self._changes[change.record, ""] = change

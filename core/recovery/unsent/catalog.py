@@ -36,10 +36,11 @@ from holdfast.core.recovery.unsent import credentials, tables
 from holdfast.core.recovery.unsent.change import Change, Plan, plan_records
 from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.core.recovery.unsent.objects import group_by_object
-from holdfast.core.recovery.unsent.removals import as_removal
+from holdfast.core.recovery.unsent.removals import as_entity_deletion, as_removal
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.transit_keys import TransitKeys
 from holdfast.core.removal import records as removals
+from holdfast.core.removal_state import STATE_NAME
 from holdfast.core.request import Operation
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
@@ -315,7 +316,9 @@ class Catalog:
             yield replace(change, plan=partial(self._plan_in_namespace, scope, change.plan))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_in_namespace, scope, partial(merged.plan_object, rule, changed))
-            yield self._of_object(area, base, rule, changed, plan)
+            change = self._of_object(area, base, rule, changed, plan)
+            is_entity = rule in (ENTITIES, ENTITIES_WITHOUT_DEPARTURES)
+            yield as_entity_deletion(change, scope) if is_entity and change.is_deletion else change
 
     async def _of_core_objects(self, area: str, scope: Scope, name: str, paths: list[str], base: str) -> list[Change]:
         changes = await self._of_copies(area, self._merged(area, scope, name, paths, ()), scope.path + base, "system")
@@ -456,7 +459,7 @@ class Catalog:
             yield self._change(scope.path + group, kind, plan, identity=area, lookup=lookup)
 
 
-_NOT_CHANGES = (APPLIED, notifications.OUTBOX_NAME, removals.STATE_NAME, "versions")
+_NOT_CHANGES = (APPLIED, notifications.OUTBOX_NAME, STATE_NAME, "versions")
 """The markers, the queued notifications, each cluster's progress with removals, and the nodes' versions."""
 
 _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {

@@ -15,6 +15,7 @@ from holdfast.core.identity.sites import Site
 from holdfast.server.rollback.area import Area, find_differences, for_each
 from holdfast.server.rollback.copiers.kinds import MFA_ENFORCEMENTS, MFA_METHODS
 from holdfast.server.rollback.copiers.objects import Data, carry_object, read_optional
+from holdfast.server.rollback.copiers.removed_people import find_locked_out, without_logins
 from holdfast.server.rollback.report import Severity
 
 _METHODS = "mfa/method/totp"
@@ -25,6 +26,8 @@ async def carry_identity(area: Area) -> None:
     snapshot, prefix = area.run.snapshot, identity_prefix(area.scope)
     entities = {id_: await _directory(area).entity(id_) async for id_ in snapshot.walk(prefix, "entity")}
     groups = {id_: await _directory(area).group(id_) async for id_ in snapshot.walk(prefix, "group")}
+    locked_out = await find_locked_out(area)
+    entities = {id_: entity and without_logins(entity, locked_out) for id_, entity in entities.items()}
     await _remove(area, "entity", set(entities))
     await _remove(area, "group", set(groups))
     await for_each(filter(None, [*entities.values(), *groups.values()]), partial(_release, area))
@@ -32,6 +35,8 @@ async def carry_identity(area: Area) -> None:
     for is_imported in (True, False):
         selected = [e for e in entities.values() if e and area.was_imported(f"entity/id/{e.id}") == is_imported]
         await for_each(selected, partial(_carry_entity, area))
+    for placeholder in locked_out:
+        await _carry_placeholder(area, placeholder)
     members: dict[str, list[str]] = {}
     for entity in filter(None, entities.values()):
         for group_id in entity.groups:
@@ -138,9 +143,16 @@ def _describe(member: Entity | Group) -> Data:
 async def _carry_entity(area: Area, entity: Entity) -> None:
     wanted = {"name": entity.name, "metadata": entity.metadata, "policies": entity.policies}
     with area.carrying("entity", entity.name):
-        current = await _write(area, "entity", entity, wanted | {"disabled": entity.disabled})
+        current = await _write(area, "entity", entity, wanted | {"disabled": entity.disabled or entity.removed})
         if current is not None:
             await _carry_aliases(area, "entity", entity, await _own_aliases(area, entity), current.get("aliases") or [])
+
+
+async def _carry_placeholder(area: Area, entity: Entity) -> None:
+    with area.carrying("entity", entity.name):
+        wanted = {"name": entity.name, "metadata": entity.metadata, "policies": (), "disabled": True}
+        if (current := await _write(area, "entity", entity, wanted)) is not None:
+            await _carry_aliases(area, "entity", entity, entity.aliases, current.get("aliases") or [])
 
 
 async def _own_aliases(area: Area, entity: Entity) -> tuple[Alias, ...]:
@@ -149,7 +161,7 @@ async def _own_aliases(area: Area, entity: Entity) -> tuple[Alias, ...]:
     site = Site(txn, area.scope, "")  # only the aliases that the snapshot's local data records
     directory = Directory(txn.view(identity_prefix(area.scope)), site)
     owners = [await directory.entity_of_alias(alias.mount_accessor, alias.name) for alias in entity.aliases]
-    return tuple(alias for alias, owner in zip(entity.aliases, owners, strict=True) if owner == entity)
+    return tuple(alias for alias, owner in zip(entity.aliases, owners, strict=True) if owner and owner.id == entity.id)
 
 
 async def _carry_group(area: Area, group: Group) -> None:

@@ -66,14 +66,14 @@ def test_single_sign_on_user_loses_their_open_postgresql_session(running: Runnin
             holdfast = Holdfast(running)
             assert "revokes 1 token with their children and 1 lease" in holdfast("person remove -dry-run ann")
             session.execute("SELECT 1")
-            output = holdfast("person remove ann")
+            output = holdfast("person remove ann", code=2)
             with pytest.raises(psycopg.OperationalError):
                 session.execute("SELECT 1")
             other_session.execute("SELECT 1")
         assert server.users() == {bob[0]}
         assert "Static secrets that they read: UNKNOWN" in output
-        assert "Orphan batch tokens that they created: UNKNOWN" in output
         assert second_entity in output
+        assert holdfast(f"person remove -keep={second_entity} ann").startswith("Removed ann (")
         assert holdfast("person status ann").startswith("Removed ann (")
         root.logical.delete("sys/mounts/database")
 
@@ -84,21 +84,26 @@ def test_command_lists_several_matches_and_removes_one_in_its_namespace(running:
         root.logical.write("sys/namespaces/team")
         outer, inner = log_in_with_password(root, "kim"), log_in_with_password(root, "kim", "team/")
 
-        def is_disabled(login: dict[str, Any], namespace: str = "") -> bool:
-            return bool(root.logical.read(f"{namespace}identity/entity/id/{login['entity_id']}").data["disabled"])
+        def is_removed(login: dict[str, Any], namespace: str = "") -> bool:
+            return bool(root.logical.read(f"{namespace}identity/entity/id/{login['entity_id']}").data["removed"])
 
         ambiguous = holdfast.run("person remove kim")
         assert ambiguous.code == 2
         assert all(login["entity_id"] in ambiguous.out for login in (outer, inner))
         for name in ("", " ", "nobody"):
             assert holdfast.run("person remove", name).code
-        assert not is_disabled(outer)
-        assert not is_disabled(inner, "team/")
+        assert not is_removed(outer)
+        assert not is_removed(inner, "team/")
 
-        assert holdfast.json(f"person remove {inner['entity_id']}")["revoked"]["tokens"] == 1
-        assert (is_disabled(outer), is_disabled(inner, "team/")) == (False, True)
+        result = holdfast.run(f"person remove -format=json {inner['entity_id']}")
+        assert (result.code, result.json["revoked"]["tokens"]) == (2, 1)
+        assert [one["id"] for one in result.json["remaining"]] == [outer["entity_id"]]
+        assert (is_removed(outer), is_removed(inner, "team/")) == (False, True)
+        holdfast(f"person remove -keep={outer['entity_id']} {inner['entity_id']}")
         root.logical.write(f"team/identity/entity/id/{inner['entity_id']}", {"disabled": False})
-        assert "enabled again" in holdfast("person status -namespace=team kim", code=2)
+        assert holdfast("person status kim").startswith("Removed kim (")
+        assert holdfast("person restore kim").startswith("Restored kim (")
+        assert "was restored" in holdfast("person status -namespace=team kim", code=2)
 
 
 @pytest.mark.exhaustive

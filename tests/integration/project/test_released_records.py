@@ -20,6 +20,16 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "core.identity.deleted_entities:DeletedEntity": "delete_entity compares the level",
+    "core.identity.records:Entity.removed": "set only with a RemovedPerson",
+    "core.identity.removed_people:RemovedLogin": "only in a RemovedPerson",
+    "core.identity.removed_people:RemovedPerson": "RemovalEngine._start and RemovalJob.turn compare the level",
+    "core.identity.return_attempts:ReturnAttempt": "needs a RemovedPerson",
+    "core.leases.entries:LeaseEntry.creators": "copied from a batch token, which has them only from level 9",
+    "core.removal.records:Removal.is_recorded": "true only from level 9",
+    "core.removal.records:Removal.kept": "RemovalEngine._start requires the level",
+    "core.tokens.batch_creators:BatchCreator": "record_creators compares the level",
+    "core.tokens.batch_creators:BatchRevocation": "written only for a Removal that is_recorded",
     "core.identity.records:Alias.account_id": "only an account from level 9 has an ID",
     "core.identity.records:Alias.former_entities": "only an account from level 9 takes over an alias",
     "core.identity.records:Alias.is_linked": "aliases._write compares the level, and a login needs an account ID",
@@ -37,7 +47,11 @@ GATED: dict[str, str] = {
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
-SEPARATE: dict[str, str] = {}
+SEPARATE: dict[str, str] = {
+    "core.leases.remnants:Remnant": "local/removal-state/remnants/, which only adds to a status",
+    "core.removal.records:Created": "below removal-state/; it only adds to the status of the run that it names",
+    "core.removal.records:Remainder": "only in Created",
+}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {

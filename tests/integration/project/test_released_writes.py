@@ -19,7 +19,9 @@ EXEMPT: dict[Parameter, str] = {}
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
 
-ACTIONS: dict[Parameter, dict[str, object]] = {}
+ACTIONS: dict[Parameter, dict[str, object]] = {
+    Parameter("sys/person-removal/start", "keep"): {"person": "sample", "keep": ["sample"]},
+}
 """A request for each new parameter of a route without generated writes: it cannot be read back, or Vault lacks it."""
 
 CORRECTED: dict[Parameter, str] = {

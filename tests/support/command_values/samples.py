@@ -68,6 +68,7 @@ LINES = {
     "patch": "kv2/data/app/db @request.json",
     "path-help": "kv2/",
     "person remove": "leaver",
+    "person restore": "left",
     "person status": "left",
     "plugin deregister": "secret sample",
     "plugin info": "secret kv",

@@ -6,6 +6,7 @@ from support.node.core_node import CoreNode
 from support.node.leases import issue_lease, lease_node
 
 from holdfast.auth.approle import ApproleMethod
+from holdfast.core.removal.deletions import DeletionJob
 from holdfast.core.removal.job import RemovalJob
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import PermissionDenied, Unauthenticated
@@ -39,6 +40,7 @@ class Company:
             runtime=node.runtime,
             cluster_id=lambda: "own",
         )
+        self.deletions = DeletionJob(node.consensus, barrier=node.open_barrier, runtime=node.runtime)
 
     async def set_up_logins(self, **more: Any) -> None:
         await self.node.ask("update", "sys/policies/acl/admin", {"policy": ADMIN}, **more)
@@ -77,6 +79,7 @@ class Company:
         await self.node.ask("update", f"identity/entity/id/{entity_id}", {"disabled": disabled}, **more)
 
     async def run_jobs(self) -> None:
+        await self.deletions.turn()
         await self.job.turn()
         await self.node.jobs.expire_leases()
         await self.job.turn()

@@ -54,12 +54,14 @@ def entities(_: Surroundings) -> Area:
     for route in ("identity/entity-alias", "identity/alias"):
         changes += [Step(route, alias | {"id": "$ada_alias"}), Step(f"{route}/id/$ada_alias", alias)]
     removals = [write(f"sys/person-removal/{route}", person="spare$n") for route in ("search", "preview", "start")]
+    restoration = write("sys/person-removal/restore", person="spare$n")
     disabled = write("identity/entity/id/$ada", disabled=True).only("disabled")
     return Area(
         _METHOD,
         (
             *(Scenario((*ada, admin, spare, change), probes) for change in changes),
             *(Scenario((*ada, admin, spare, removal), probes, in_vault=False) for removal in removals),
+            Scenario((*ada, admin, spare, removals[-1], restoration), probes, in_vault=False),
             Scenario((*ada, disabled), (_log_in("ada").denied("disabled"),)),
         ),
     )

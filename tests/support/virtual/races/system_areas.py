@@ -103,6 +103,8 @@ _ENTITIES = [
     write("sys/person-removal/search", person="ada"),
     write("sys/person-removal/preview", person="ada"),
     write("sys/person-removal/start", person="ada").undone(),
+    write("sys/person-removal/start", person="other"),
+    write("sys/person-removal/restore", person="other"),
     delete("sys/auth/approle"),
 ]
 

@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 from unittest import mock
 
+import pytest
 from support.node.removals import ADMIN, REMOVAL
 from support.virtual.notified_sites import SUBSCRIPTIONS, Inbox, ask, notified, put, subscribe
 from support.virtual.restored_sites import REPAIR, restore, save
@@ -49,8 +50,8 @@ async def reach(site: Site, entity_id: str, state: str) -> dict[str, Any]:
 
 
 async def enable(site: Site, entity_id: str) -> None:
-    """Enable an entity everywhere, so that only a revocation rejects its tokens."""
-    await site.write(f"identity/entity/id/{entity_id}", disabled=False)
+    """Restore a person everywhere, so that only a revocation rejects their tokens."""
+    await site.write(f"{REMOVAL}/restore", person=entity_id)
     await asyncio.sleep(3)
 
 
@@ -183,6 +184,51 @@ def test_unsent_removal_is_listed_as_a_revocation_and_waits_for_its_entity() -> 
     run_sites(test)
 
 
+def test_removal_and_deletion_outlast_a_failover_and_the_former_primarys_changes() -> None:
+    async def test(london: Site, berlin: Site) -> None:
+        await add_people(london)
+        await berlin.follow(london, DR)
+        tokens = [await ask(await log_in(london, name), "read", "auth/token/lookup-self") for name in ("ann", "bob")]
+        ann, bob = (f"identity/entity/id/{token['entity_id']}" for token in tokens)
+        await asyncio.sleep(5)
+        london.disconnect(berlin)
+        await london.write(ann, disabled=False, policies="staff")
+        await ask(london, "delete", bob)
+        await berlin.recover(f"{DR}/secondary/promote")
+        later = await ask(await log_in(berlin, "bob"), "read", "auth/token/lookup-self")
+        await reach(berlin, await start(berlin), "complete")
+        london.cluster.network.cut.clear()
+        await london.until(lambda status: status.get("whole") and status["has_unsent"])
+        await london.write(UNSENT, path="identity", force=True)
+        await asyncio.sleep(10)
+        assert (await ask(berlin, "read", ann))["policies"] == ["staff"]
+        with pytest.raises(PermissionDenied, match="removed"):
+            await log_in(berlin)
+        assert later["accessor"] not in (await ask(berlin, "list", "auth/token/accessors"))["keys"]
+
+    run_sites(test)
+
+
+def test_secondary_reports_what_was_created_there_and_sweeps_after_a_deletion() -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await add_people(london)
+        administrator = await follow(paris, london)
+        await (await log_in(paris)).write("auth/token/create-orphan")
+        ann = await start(london)
+        (orphan,) = (await reach(london, ann, "incomplete"))["remaining"]
+        assert (orphan["kind"], orphan["cluster"]) == ("orphan_token", "the secondary paris")
+        await london.write(f"{REMOVAL}/start", person="ann", keep=orphan["id"])
+        await reach(london, ann, "complete")
+
+        await enable(london, ann)
+        accessor = (await ask(await log_in(paris), "read", "auth/token/lookup-self"))["accessor"]
+        await ask(london, "delete", f"identity/entity/id/{ann}")
+        await asyncio.sleep(10)
+        assert accessor not in (await ask(administrator, "list", "auth/token/accessors"))["keys"]
+
+    run_sites(test)
+
+
 def test_next_leader_carries_out_the_removal() -> None:
     async def test(leader: Site, follower: Site, _other: Site) -> None:
         await add_people(leader)
@@ -220,7 +266,7 @@ def test_repair_lists_a_removed_person_whom_a_restore_brought_back() -> None:
 
 
 @notified()
-async def test_subscriptions_end_even_if_the_entity_is_enabled_again(inbox: Inbox, site: Site) -> None:
+async def test_subscriptions_end_even_if_the_person_is_restored(inbox: Inbox, site: Site) -> None:
     await add_people(site)
     rules = f'path "{SUBSCRIPTIONS}/*" {{ capabilities = ["create", "update"] }}'
     events = 'path "secret/*" {\ncapabilities = ["list", "subscribe"]\nsubscribe_event_types = ["*"]\n}'

@@ -1,4 +1,4 @@
-"""What the removal of a person revokes. Entities are enabled again, so that only a revocation rejects a token."""
+"""What the removal of a person revokes. People are restored, so that only a revocation rejects a token."""
 
 import itertools
 from typing import Any
@@ -26,7 +26,7 @@ async def count_credentials(company: Company) -> int:
 
 
 async def accepted(company: Company, entity_id: str, *tokens: str) -> list[bool]:
-    await company.set_disabled(entity_id, disabled=False)
+    await company.send("restore", entity_id)
     return [await company.accepts(token) for token in tokens]
 
 
@@ -78,26 +78,27 @@ async def test_disabling_alone_revokes_nothing_even_after_an_earlier_removal() -
     company = await Company.create()
     ann = (await company.hire("ann"))["entity_id"]
     await company.remove("ann")
-    await company.set_disabled(ann, disabled=False)
+    await company.send("restore", ann)
     token = (await company.log_in("ann"))["client_token"]
     await company.lease(token)
     await company.set_disabled(ann, disabled=True)
     company.restart_job()
     await company.run_jobs()
-    assert await accepted(company, ann, token) == [True]
+    await company.set_disabled(ann, disabled=False)
+    assert await company.accepts(token)
     assert await count_credentials(company) == 1
     assert (await company.remove("ann"))["revoked"] == {"tokens": 1, "leases": 1, "created": 0}
 
 
-async def test_entity_that_is_enabled_before_the_job_runs_keeps_only_its_new_tokens() -> None:
+async def test_person_who_is_restored_before_the_job_runs_keeps_only_their_new_tokens() -> None:
     company = await Company.create()
     old = await company.hire("ann")
     await company.send("start", "ann")
-    await company.set_disabled(old["entity_id"], disabled=False)
+    await company.send("restore", "ann")
     company.node.jobs.advance(1)
     new = await company.log_in("ann")
     await company.run_jobs()
-    assert await accepted(company, old["entity_id"], old["client_token"], new["client_token"]) == [False, True]
+    assert [await company.accepts(login["client_token"]) for login in (old, new)] == [False, True]
 
 
 async def test_entity_that_is_deleted_before_the_job_runs_loses_its_leases() -> None:
@@ -351,7 +352,7 @@ async def test_removal_of_a_person_who_returned_does_not_inherit_revoke_created(
     company = await Company.create()
     ann = await company.hire("ann")
     await company.send("start", "ann", ALL)
-    await company.set_disabled(ann["entity_id"], disabled=False)
+    await company.send("restore", "ann")
     orphan = await company.node.token_by("auth/token/create-orphan", token=ann["client_token"])
     await company.remove("ann")
     assert await company.accepts(orphan)

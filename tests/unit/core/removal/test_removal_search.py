@@ -13,7 +13,7 @@ from holdfast.proto.errors import FailedPrecondition, Inconsistent, InvalidArgum
 from holdfast.storage.inconsistency import Inconsistency
 from holdfast.storage.transaction import Transaction
 
-ROUTES = ("search", "preview", "start")
+ROUTES = ("search", "preview", "start", "restore")
 
 
 async def matching_ids(company: Company, person: str, **more: str) -> list[str]:
@@ -74,7 +74,7 @@ async def test_name_that_moves_after_the_search_finds_its_new_entity(
     new = (await company.node.ask("update", "identity/entity", {"name": "other"}))["id"]
     (alias,) = (await company.node.ask("read", f"identity/entity/id/{old}"))["aliases"]
 
-    async def search_then_move(*arguments: Any) -> list[people.Match]:
+    async def search_then_move(*arguments: Any) -> people.Found:
         monkeypatch.undo()
         matches = await people.find_people(*arguments)
         await company.node.ask("update", f"identity/entity-alias/id/{alias['id']}", {"canonical_id": new})
@@ -82,7 +82,7 @@ async def test_name_that_moves_after_the_search_finds_its_new_entity(
 
     monkeypatch.setattr(people, "find_people", search_then_move)
     assert (await company.send(route, "ann"))["person"]["id"] == new
-    assert not (await company.node.ask("read", f"identity/entity/id/{old}"))["disabled"]
+    assert not (await company.node.ask("read", f"identity/entity/id/{old}"))["removed"]
 
 
 async def test_large_entity_is_removed_and_keeps_its_separately_stored_groups() -> None:
@@ -93,7 +93,7 @@ async def test_large_entity_is_removed_and_keeps_its_separately_stored_groups() 
     group = await company.node.ask("update", "identity/group", {"name": "shop", "member_entity_ids": [ann]})
     await company.send("start", "ann")
     entity = await company.node.ask("read", path)
-    assert (entity["disabled"], entity["group_ids"]) == (True, [group["id"]])
+    assert (entity["removed"], entity["group_ids"]) == (True, [group["id"]])
 
 
 async def test_preview_lists_enabled_entities_with_a_similar_name_and_none_is_removed() -> None:
@@ -146,7 +146,7 @@ async def test_rule_that_protects_an_entity_prevents_its_removal(rule: str) -> N
         f'path "{REMOVAL}/*" {{ capabilities = ["update", "sudo"] }}\n'
         f'path "identity/entity/{rule.format_map(entity)}" {{ capabilities = ["deny"] }}',
     )
-    for route in ("preview", "start"):
+    for route in ("preview", "start", "restore"):
         with pytest.raises(PermissionDenied):
             await company.send(route, "ann", token=token)
     assert await company.accepts(ann["client_token"])
