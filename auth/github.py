@@ -122,10 +122,10 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Mappings(Entries):
-    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
+    async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
         if ctx.vault_api and await self.load(view, self.named(ctx)) is None:
             return Response(status=200)
-        return await super()._read(ctx, view)
+        return await super().read(ctx, view)
 
 
 _TEAMS = _Mappings("teams", _VALUE, "Assign policies to a GitHub team.", path="map/teams")

@@ -132,7 +132,11 @@ class UserpassMethod:
             ),
             PathSpec(
                 "users/{username}/policies",
-                {Operation.UPDATE: OperationSpec(_change_policies, "Change a user's policies.", policies)},
+                {
+                    Operation.UPDATE: OperationSpec(
+                        _change_policies, "Change a user's policies.", policies, stored=_USERS.read
+                    )
+                },
                 "Manage a user's policies.",
                 captures=_USERS.captures,
                 caseless=True,

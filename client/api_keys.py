@@ -114,12 +114,12 @@ class Keys:
         """
         return self._run(keys.root_update(share, nonce))
 
-    def root_cancel(self) -> RootStatus:
-        """Cancel root token generation.
+    def root_cancel(self, nonce: str = "") -> RootStatus:
+        """Cancel root token generation. For the first ten minutes, that requires its nonce.
 
         client.keys.root_cancel()
         """
-        return self._run(keys.root_cancel())
+        return self._run(keys.root_cancel(nonce))
 
     def rotate(self) -> KeyStatus:
         """Rotate the data encryption key. New writes use the new key term.

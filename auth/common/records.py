@@ -105,7 +105,7 @@ class Records[T: msgspec.Struct](ABC):
         """Return the list path and the path of a single record."""
         listing = OperationSpec(self._list, f"List the {self._plural}.", PAGING)
         operations = {
-            Operation.READ: OperationSpec(self._read, f"Read the {self._singular}. Secrets are omitted."),
+            Operation.READ: OperationSpec(self.read, f"Read the {self._singular}. Secrets are omitted."),
             Operation.UPDATE: OperationSpec(
                 self._write,
                 f"Create or update the {self._singular}.",
@@ -167,7 +167,8 @@ class Records[T: msgspec.Struct](ABC):
         names, warnings = await names_in(ctx, view, self.folder)
         return Response(data={"keys": names}, warnings=warnings)
 
-    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
+    async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Return the record that the request names. Raises NotFound."""
         record = await self.require(ctx, view)
         return Response(data=with_nulls(await self.to_response(ctx, view, record), record, vault_api=ctx.vault_api))
 

@@ -96,9 +96,11 @@ def root_update(share: str, nonce: str) -> Call[RootStatus]:
     return _SERVICE.call("GenerateRootUpdate", _root, Effect.ONCE, request)
 
 
-def root_cancel() -> Call[RootStatus]:
+def root_cancel(nonce: str) -> Call[RootStatus]:
     """Build the call that cancels root token generation."""
-    return _SERVICE.call("GenerateRootCancel", _root, Effect.ONCE)
+    return _SERVICE.call(
+        "GenerateRootCancel", _root, Effect.ONCE, pb.GenerateRootCancelRequest(nonce=text(nonce, name="nonce"))
+    )
 
 
 def rotate() -> Call[KeyStatus]:

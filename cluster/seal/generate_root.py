@@ -35,10 +35,12 @@ PATH = "cluster/ceremony/generate-root"
 OTP_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
 PROTECTED_S = 600
-"""How long after its start a root token generation cannot be cancelled without a token, if the node forbids insecure
-settings. The protection ends so that a generation that somebody else started cannot lock the key holders out."""
+"""How long after its start a root token generation cannot be cancelled without its nonce or a token.
+
+The protection ends so that a generation that somebody else started cannot lock the key holders out."""
 
 _WHAT = "root token generation"
+_OTHER_WAY = "run `holdfast delete sys/generate-root-token/attempt` with a token"
 _BEGIN = "holdfast operator generate-root -init"
 _ATTEMPTS_MAX = 5
 
@@ -157,16 +159,25 @@ class GenerateRoot:
             del share_key  # only its validity matters
             return await self._generate(view, record)
 
-    async def cancel(self, *, anonymous: bool = False) -> RootStatus:
-        """Cancel the ceremony. Raise FailedPrecondition if none is in progress, and PermissionDenied (PROTECTED_S)."""
+    async def cancel(self, nonce: str = "", *, anonymous: bool = False) -> RootStatus:
+        """Cancel the ceremony. Raise FailedPrecondition if none is in progress, and PermissionDenied (PROTECTED_S).
+
+        The status shows the nonce to anyone, so it does not suffice on a node that forbids insecure settings.
+        """
         async with self._lock:
             view = await self._store.open()
-            self._active_record(view)
+            record = self._active_record(view)
             left_s = self._protected_until_s - self._runtime.monotonic()
-            if anonymous and self._is_root and left_s > 0 and insecure.is_forbidden():
+            is_protected = anonymous and self._is_root and left_s > 0
+            if is_protected and insecure.is_forbidden():
                 raise PermissionDenied(
                     f"{insecure.FORBIDDEN}, so the {self._what} cannot be cancelled without a token for another"
-                    f" {left_s:.0f} s: wait, or run `holdfast delete sys/generate-root-token/attempt` with a token"
+                    f" {left_s:.0f} s: wait, or {_OTHER_WAY}"
+                )
+            if is_protected and nonce != record.nonce:
+                raise PermissionDenied(
+                    f"the {self._what} cannot be cancelled without its nonce for another {left_s:.0f} s: run"
+                    f" `holdfast operator generate-root -cancel -nonce=NONCE`, or {_OTHER_WAY}"
                 )
             self._store.delete(view)
             await self._commit(view)

@@ -88,6 +88,8 @@ async def _check_separators(admitted: Admitted, parameter: str, text: str) -> No
 def _find_reader(admitted: Admitted) -> OperationSpec | None:
     """Return the operation that reads the object of a write, unless there is none or it has effects of its own."""
     write = admitted.route.spec
+    if write.stored is not None:
+        return OperationSpec(write.stored, write.help)
     read = admitted.route.path_spec.operations.get(Operation.READ)
     if read is None or write.reads or read.handler == write.handler:
         return None
@@ -100,7 +102,7 @@ async def _read(admitted: Admitted, reader: OperationSpec) -> Mapping[str, Any]:
         context = msgspec.structs.replace(
             admitted.context,
             operation=Operation.READ,
-            data=parse({}, reader.fields),
+            data=parse({}, reader.fields) if admitted.route.spec.stored is None else admitted.context.data,
             as_stored=False,
             effects=reader.effects,
             check_effect=_allow_effect,

@@ -133,7 +133,11 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "keys/{name}/config",
-        _write_operation(keys.configure, "Update the key's configuration.", keys.CONFIG),
+        {
+            Operation.UPDATE: OperationSpec(
+                keys.configure, "Update the key's configuration.", keys.CONFIG, stored=keys.read_configuration
+            )
+        },
         "A key's configuration.",
         captures=_NAME,
         null_clears=True,

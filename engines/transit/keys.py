@@ -137,6 +137,11 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
     return await _key_response(view, ctx.fields["name"], key, context=ctx.data["context"])
 
 
+async def read_configuration(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return the settings that `configure` changes."""
+    return await _key_response(view, ctx.fields["name"], await store.load(view, ctx.fields["name"]))
+
+
 async def list_keys(ctx: HandlerContext, view: StorageView) -> Response:
     """List the key names."""
     names, warnings = await names_in(ctx, view, store.KEYS)

@@ -90,7 +90,8 @@ class KeysService:
     async def GenerateRootCancel(
         self, message: pb.GenerateRootCancelRequest, call: Call
     ) -> pb.GenerateRootCancelResponse:
-        return pb.GenerateRootCancelResponse(state=_root(await ask(self._handle, call, Operation.DELETE, _ROOT)))
+        data = {"nonce": message.nonce}
+        return pb.GenerateRootCancelResponse(state=_root(await ask(self._handle, call, Operation.DELETE, _ROOT, data)))
 
     @rpc
     async def Rotate(self, message: pb.RotateRequest, call: Call) -> pb.RotateResponse:

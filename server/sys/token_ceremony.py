@@ -39,6 +39,7 @@ _BEGIN = {
     "otp": Text("The one-time pad to encode the token with. If omitted, one is generated and returned.", secret=True),
     "pgp_key": Text("An OpenPGP key to encrypt the token to.", bytes_max=KEY_CHARS_MAX, value_format=Format.MULTILINE),
 }
+_CANCEL = {"nonce": Text("The nonce. Without a token, a root token generation requires it for the first ten minutes.")}
 
 
 class TokenCeremony:
@@ -61,7 +62,9 @@ class TokenCeremony:
         attempt = {
             Operation.READ: node_operation(self._status, "Read the progress of the token generation.", guard=guard),
             Operation.UPDATE: node_operation(self._begin, "Start generating a token.", _BEGIN, guard=guard),
-            Operation.DELETE: node_operation(partial(self._cancel, guard), "Cancel the token generation.", guard=guard),
+            Operation.DELETE: node_operation(
+                partial(self._cancel, guard), "Cancel the token generation.", _CANCEL, guard=guard
+            ),
         }
         give = node_operation(self._submit_share, "Submit a key share.", GIVEN, guard=guard)
         return [
@@ -82,7 +85,9 @@ class TokenCeremony:
         return generate_root_response(await self._ceremony.status())
 
     async def _cancel(self, guard: Guard, ctx: ActionContext) -> Response:
-        return generate_root_response(await self._ceremony.cancel(anonymous=guard is not Guard.TOKEN))
+        return generate_root_response(
+            await self._ceremony.cancel(ctx.data["nonce"], anonymous=guard is not Guard.TOKEN)
+        )
 
     async def _submit_share(self, ctx: ActionContext) -> Response:
         status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])

@@ -44,7 +44,7 @@ class NativeKeys(Dialect):
                 )
         elif flags["cancel"]:
             with self.app.grpc_client() as client:
-                _root_show(self.app, _ceremony(client, flags).root_cancel())
+                _root_show(self.app, _ceremony(client, flags).root_cancel(flags["nonce"]))
         else:
             _root_update(self.app, share, flags)
 

@@ -140,7 +140,7 @@ def generate_root(app: App, /, share: str | None, **flags: Any) -> None:
       holdfast operator generate-root -init
       holdfast operator generate-root
       holdfast operator generate-root -decode=ENCODED
-      holdfast operator generate-root -cancel
+      holdfast operator generate-root -cancel -nonce=NONCE
       holdfast operator generate-root -dr-token -init
     """
     if flags["generate_otp"]:

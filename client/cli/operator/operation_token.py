@@ -30,9 +30,9 @@ class OperationToken:
         """Submit one key share."""
         return _status(self._logical.write(f"{_PATH}/update", {"key": share, "nonce": nonce}).data)
 
-    def root_cancel(self) -> RootStatus:
+    def root_cancel(self, nonce: str) -> RootStatus:
         """Cancel the DR operation token generation in progress."""
-        return _status(self._logical.delete(f"{_PATH}/attempt").data)
+        return _status(self._logical.delete(f"{_PATH}/attempt", {"nonce": nonce}).data)
 
 
 def _status(response: Mapping[str, Any] | None) -> RootStatus:

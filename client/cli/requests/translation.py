@@ -92,7 +92,7 @@ _SHARE = {"key": "", "nonce": "nonce"}
 _OPERATOR_ROUTES: dict[str, tuple[str, str, dict[str, str]]] = {
     "AutopilotService/GetAutopilotConfiguration": ("read", "sys/storage/raft/autopilot/configuration", {}),
     "AutopilotService/GetAutopilotState": ("read", "sys/storage/raft/autopilot/state", {}),
-    "KeysService/GenerateRootCancel": ("delete", "sys/generate-root/attempt", {}),
+    "KeysService/GenerateRootCancel": ("delete", "sys/generate-root/attempt", {"nonce": "nonce"}),
     "KeysService/GenerateRootStatus": ("read", "sys/generate-root/attempt", {}),
     "KeysService/GenerateRootUpdate": ("write", "sys/generate-root/update", _SHARE),
     "KeysService/KeyStatus": ("read", "sys/key-status", {}),

@@ -76,7 +76,10 @@ class VaultKeys(Dialect):
         """Run the step of `operator generate-root` that the flags select, other than `-decode` and `-generate-otp`."""
         base = "sys/replication/dr/secondary/generate-operation-token" if flags["dr_token"] else "sys/generate-root"
         if flags["cancel"]:
-            send(self.app, Request("delete", f"{base}/attempt"))
+            send(
+                self.app,
+                Request("delete", f"{base}/attempt", body={"nonce": flags["nonce"]} if flags["nonce"] else None),
+            )
             click.echo("Success! Root token generation canceled (if it was started)")
             return
         if flags["init"]:

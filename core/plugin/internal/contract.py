@@ -115,6 +115,8 @@ class OperationSpec:
     presentation: Presentation = field(default_factory=Presentation)
     read_batch: BatchHandler | None = None
     """Serves the usual cases of this READ for many clients at once (`batch_reads.py`). For built-in engines only."""
+    stored: Handler | None = None
+    """For a write whose path has no read: returns the object's settings, so that null cannot replace a limit."""
     filters_list: bool = False
     """This LIST applies `HandlerContext.find_list_filter` itself, because it returns more than keys and `key_info`."""
 

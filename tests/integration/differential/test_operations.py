@@ -138,8 +138,10 @@ def compare_operator_calls(api: Session) -> None:
     with hvac_calls(api, system_backend.Key) as call:
         for method in ("get_encryption_key_status", "rotate_encryption_key", "read_root_generation_progress"):
             call(method)
-        for method in ("start_root_token_generation", "cancel_root_generation", "read_rekey_progress"):
+        for method in ("cancel_root_generation", "read_rekey_progress"):
             call(method)
+        attempt = call("start_root_token_generation")  # cancelling a new one takes its nonce, which hvac does not send
+        api.request("DELETE", "sys/generate-root/attempt", {"nonce": attempt["nonce"]})
         for method in ("generate_root", "rekey_verify"):
             call(method, "AAAA", "nonce", error="")
         call("rekey", "AAAA", error="")

@@ -352,6 +352,8 @@ SCRIPTS = [
 ]
 
 _ROOT = "vault operator generate-root"
+_CANCEL_ROOT = f'vault delete sys/generate-root/attempt nonce="$({_ROOT} -status -format=json | jq -r .nonce)"'
+"""Holdfast wants the nonce of a new attempt, which Vault's -cancel does not send."""
 _REKEY = "vault operator rekey"
 _NEW_KEY = '"$(jq -r .keys_base64[0] $SHARED/keys.json)"'
 _VERIFICATION = '-verify -nonce="$(jq -r .verification_nonce $SHARED/keys.json)"'
@@ -365,8 +367,8 @@ LAST = [
         f"{_ROOT} -nonce=unknown {_KEY(0)}",
         f"{_ROOT} -init",
         f"{_ROOT} -init",
-        f"{_ROOT} -cancel",
-        f"{_ROOT} -init -otp=$({_ROOT} -generate-otp) -format=json && {_ROOT} -cancel > /dev/null",
+        _CANCEL_ROOT,
+        f"{_ROOT} -init -otp=$({_ROOT} -generate-otp) -format=json && {_CANCEL_ROOT} > /dev/null",
         f"{_ROOT} -init -pgp-key=$SHARED/missing",
         f"{_ROOT} -init -format=json | tee $SHARED/attempt.json",
         f"{_ROOT} {_NONCE} {_KEY(0)}",

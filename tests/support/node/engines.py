@@ -64,9 +64,15 @@ async def database_node(
     return await mounted_node(DatabaseEngine(connections), writes, consensus)
 
 
+ROTATOR_URL = "postgresql://{{username}}:{{password}}@{{host}}:{{port}}/{{dbname}}?sslmode=verify-full"
+"""A rotator for a database on another machine must name its TLS mode."""
+
+
 async def rotation_node(databases: Any = None, **rotator: Any) -> CoreNode:
     """Return a node that rotates the secrets of `secret/` with this default rotator."""
     node = await engine_node(KvEngine(databases)).bootstrap()
+    if rotator.get("type") == "postgresql" and rotator.get("hosts") != ["127.0.0.1"]:
+        rotator.setdefault("connection_url", ROTATOR_URL)
     await node.ask("update", "secret/rotators/default", rotator or {"type": "password"})
     return node
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from support.empty_values.areas.common import Surroundings, at, stored
 from support.empty_values.scenarios import Area, Outcome, Scenario, Step, delete, mount, read, survives, write
+from support.node.engines import ROTATOR_URL
 from support.samples.totp import KEY
 
 _SECRET = "kv-v2/data/app$n"
@@ -113,7 +114,9 @@ def kv_extensions(_: Surroundings) -> Area:
                 )
                 for change in changes
             ),
-            stored(write("kv-v2/rotators/web$n", type="postgresql", hosts=["db.example.test"])),
+            stored(
+                write("kv-v2/rotators/web$n", type="postgresql", connection_url=ROTATOR_URL, hosts=["db.example.test"])
+            ),
             stored(
                 Step("kv-v2$n/config", {"recovery_window": "7d", "purge_protection": False, "max_versions": 5}),
                 after=(mount("kv-v2$n"),),

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from support.node.engines import ROTATOR_URL
 from support.virtual.restored_sites import read
 from support.virtual.simulated_sites import Site
 
@@ -173,7 +174,7 @@ class Password(SharedObject):
 
     async def create(self, site: Site) -> None:
         self.accounts["london"].passwords["shop"] = "initial"
-        await site.write("secret/rotators/pg", type="postgresql", hosts=["db.example"])
+        await site.write("secret/rotators/pg", type="postgresql", connection_url=ROTATOR_URL, hosts=["db.example"])
         await site.write("secret/data/shop", data={"username": "shop", "password": "initial", "host": "db.example"})
 
     def list_changes(self, site: Site) -> Mapping[str, Change]:

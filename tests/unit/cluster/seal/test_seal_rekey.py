@@ -398,6 +398,16 @@ def test_ceremony_objects_print_no_secret() -> None:
     assert not [thing for thing in shown if "secret" in repr(thing)]
 
 
+async def test_cancelling_a_new_root_generation_needs_its_nonce() -> None:
+    async with rekeying() as (consensus, manager, _, _):
+        ceremony = root_of(consensus, manager)
+        nonce = (await ceremony.init(otp="", recipients=None)).nonce
+        for wrong in ("", "another"):
+            with pytest.raises(PermissionDenied, match="without its nonce"):
+                await ceremony.cancel(wrong, anonymous=True)
+        assert not (await ceremony.cancel(nonce, anonymous=True)).nonce
+
+
 async def test_cancelling_a_new_root_generation_needs_a_token_if_insecure_settings_are_forbidden(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -406,7 +416,7 @@ async def test_cancelling_a_new_root_generation_needs_a_token_if_insecure_settin
         ceremony = root_of(consensus, manager)
         nonce = (await ceremony.init(otp="", recipients=None)).nonce
         with pytest.raises(PermissionDenied, match="without a token"):
-            await ceremony.cancel(anonymous=True)
+            await ceremony.cancel(nonce, anonymous=True)
         assert (await ceremony.status()).nonce == nonce
         assert not (await ceremony.cancel()).nonce
         monkeypatch.setattr(generate_root, "PROTECTED_S", 0)

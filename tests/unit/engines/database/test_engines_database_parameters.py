@@ -35,10 +35,12 @@ async def details(node: CoreNode) -> Any:
 async def test_unknown_parameters_are_merged_into_the_connection_details() -> None:
     node = await configured()
     before = await details(node)
-    written = await configure(node, region="eu", ports=[1], empty="", name="main", plugin_version="", sslmode="disable")
+    written = await configure(
+        node, region="eu", shards=[1], empty="", name="main", plugin_version="", sslmode="disable"
+    )
     assert "region" in written.warnings[0]
     await configure(node, region=None, zone=2)
-    assert await details(node) == before | {"region": None, "ports": [1], "empty": "", "zone": 2, "sslmode": "disable"}
+    assert await details(node) == before | {"region": None, "shards": [1], "empty": "", "zone": 2, "sslmode": "disable"}
     with pytest.raises(InvalidArgument):
         await node.ask("update", "db/config/main", {"region": "eu"}, vault_api=False)
 
@@ -64,12 +66,16 @@ async def test_a_credential_or_an_unstorable_value_is_not_returned(unknown: dict
 
 
 @pytest.mark.parametrize("unknown", [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}])
-async def test_an_unknown_tls_setting_causes_a_warning_until_it_is_cleared(unknown: dict[str, Any]) -> None:
+async def test_an_unknown_tls_setting_is_rejected_unless_it_is_empty(unknown: dict[str, Any]) -> None:
     node = await configured()
-    for data, warns in ((unknown, True), (dict.fromkeys(unknown), False)):
-        await configure(node, **data)
-        read = await node.core.handle(node.request("read", "db/config/main"))
-        assert any("looks like a TLS setting" in warning for warning in read.warnings) is warns
+    with pytest.raises(InvalidArgument, match="looks like a TLS setting"):
+        await configure(node, **unknown)
+    await configure(node, **dict.fromkeys(unknown, ""))
+
+
+async def test_a_misspelled_parameter_is_rejected() -> None:
+    with pytest.raises(InvalidArgument, match="did you mean password_policy"):
+        await configure(await configured(), password_polcy="strong")
 
 
 @pytest.mark.parametrize("unknown", [{"sslmode": "verify-full"}, {"ssl_key": "x"}])

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.engines import read_app_secret, rotation_node
+from support.node.engines import ROTATOR_URL, read_app_secret, rotation_node
 
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kv.versions import arn_suffix
@@ -77,7 +77,7 @@ async def test_failed_step_is_reported_and_retried() -> None:
     databases.away = False
     await rig.jobs.run_periodic(after_s=30)
     assert (await read_app_secret(rig))["password"] == databases.users["app"] != "old"
-    assert set(databases.urls) == {"postgresql://{{username}}:{{password}}@db.example:5432/"}
+    assert set(databases.urls) == {"postgresql://{{username}}:{{password}}@db.example:5432/?sslmode=verify-full"}
 
 
 async def test_rotation_resumes_after_password_was_set_but_not_stored() -> None:
@@ -326,7 +326,11 @@ async def upgraded_node(databases: FakeDatabases) -> CoreNode:
     await rig.ask("update", "old/admin", {"username": "root", "password": "master", "host": "db"})
     await rig.ask("update", "old/app", {"username": "app", "password": "old", "host": "db"})
     await rig.ask("update", "sys/mounts/old/tune", {"options": {"version": "2"}})
-    await rig.ask("update", "old/rotators/default", {"type": "postgresql", "hosts": ["db"], "admin": "admin"})
+    await rig.ask(
+        "update",
+        "old/rotators/default",
+        {"type": "postgresql", "connection_url": ROTATOR_URL, "hosts": ["db"], "admin": "admin"},
+    )
     return rig
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from support.node.core_node import request_id
+from support.node.engines import ROTATOR_URL
 from support.node.kv import ALL, KvNode, rule
 
 from holdfast.cluster.runtime import Runtime
@@ -416,7 +417,7 @@ async def test_why_denied_agrees_with_admission_about_paths_that_need_no_grant(r
 async def test_move_rejects_a_rotator_that_would_not_change_the_database() -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
-    await rig.write("secret/rotators/default", {"type": "postgresql", "hosts": ["db"]})
+    await rig.write("secret/rotators/default", {"type": "postgresql", "connection_url": ROTATOR_URL, "hosts": ["db"]})
     await rig.write("other/rotators/default", {"type": "password"})
     await rig.write("secret/rotation/a", {"after_days": 1, "immediately": False})
     with pytest.raises(FailedPrecondition, match="only the stored password"):

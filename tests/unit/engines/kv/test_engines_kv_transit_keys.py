@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 from support.node.declared import Recorder
-from support.node.engines import read_app_secret
+from support.node.engines import ROTATOR_URL, read_app_secret
 from support.node.jobs import LeaderJobs
 
 from holdfast.core.audit import AuditBroker
@@ -140,7 +140,11 @@ async def test_rotation_is_rejected_without_access_to_the_key(path: str) -> None
 async def test_rotation_is_rejected_without_access_to_the_administrators_key() -> None:
     node = await new_node()
     await node.ask("update", "secret/data/admin", {"text": "x", "settings": {"key": "transit/new"}})
-    await node.ask("update", "secret/rotators/default", {"type": "postgresql", "hosts": ["db"], "admin": "admin"})
+    await node.ask(
+        "update",
+        "secret/rotators/default",
+        {"type": "postgresql", "connection_url": ROTATOR_URL, "hosts": ["db"], "admin": "admin"},
+    )
     with pytest.raises(PermissionDenied, match="on your behalf"):
         await schedule(node, await grant(node, "+/old"))
     await schedule(node, await grant(node, "+/old", "decrypt/new"))

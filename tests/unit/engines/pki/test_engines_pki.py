@@ -49,6 +49,7 @@ async def test_the_detailed_list_has_a_certificate_with_overlong_names() -> None
 
 async def test_certificate_matches_role_and_request() -> None:
     node = await pki({**WEB, "organization": "Example", "ttl": "1h", "max_ttl": "2h", "ext_key_usage": "TimeStamping"})
+    await node.ask("patch", "pki/roles/r", {"allow_ip_sans": True})
     found = await issued(node, alt_names="b.example.com", ip_sans="10.0.0.1,::1", ttl="90m")
     assert found.subject.rfc4514_string() == "CN=a.example.com,O=Example"
     assert names(found) == ["a.example.com", "b.example.com", "10.0.0.1", "::1"]

@@ -90,7 +90,9 @@ async def test_unknown_extended_key_usage_causes_a_warning_unless_the_csr_has_it
     node = await pki()
     own = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
     for request, count in ((csr("CN=a"), 1), (csr("CN=a", own), 0)):
-        response = await node.respond("update", "pki/sign-verbatim", {"csr": request, "ext_key_usage": "Client"})
+        response = await node.respond(
+            "update", "pki/sign-verbatim", {"csr": request, "ext_key_usage": "Client,ServerAuth"}
+        )
         assert ["(Client)" in warning for warning in response.warnings] == [True] * count
 
 

@@ -86,7 +86,10 @@ async def test_generate_root_can_be_cancelled_and_restarted() -> None:
         with pytest.raises(CallFailed) as refused:
             await node.call(node.keys.GenerateRootInit, pb.GenerateRootInitRequest())
         assert refused.value.details["nonce"] == began.state.nonce
-        assert not (await node.call(node.keys.GenerateRootCancel, pb.GenerateRootCancelRequest())).state.nonce
+        with pytest.raises(CallFailed, match="without its nonce"):
+            await node.call(node.keys.GenerateRootCancel, pb.GenerateRootCancelRequest())
+        cancel = pb.GenerateRootCancelRequest(nonce=began.state.nonce)
+        assert not (await node.call(node.keys.GenerateRootCancel, cancel)).state.nonce
         again = await node.call(node.keys.GenerateRootInit, pb.GenerateRootInitRequest())
         assert again.state.nonce != began.state.nonce
         assert again.otp != began.otp

@@ -139,8 +139,8 @@ async def _hold_ceremony(cluster: Cluster, path: str) -> str:
     """Generate a token from the unseal keys."""
     rejection = FailedPrecondition(f"{cluster} has no unseal keys")
     for share in cluster.shares:
-        if (await _request_patiently(cluster, "read", f"{path}/attempt")).data["started"]:
-            await _request_patiently(cluster, "delete", f"{path}/attempt")
+        if (status := (await _request_patiently(cluster, "read", f"{path}/attempt")).data)["started"]:
+            await _request_patiently(cluster, "delete", f"{path}/attempt", {"nonce": status["nonce"]})
         began = (await _request_patiently(cluster, "update", f"{path}/attempt")).data
         try:
             ended = await _request_patiently(

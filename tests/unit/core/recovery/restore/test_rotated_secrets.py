@@ -6,6 +6,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from support.node.engines import ROTATOR_URL
 from support.virtual.restored_sites import REPAIR, read, repair, restore, run_with_plugins, save
 from support.virtual.simulated_sites import Site
 
@@ -52,7 +53,7 @@ async def create(site: Site, mount: str = "secret") -> None:
 
 
 async def add_rotator(site: Site, mount: str = "secret") -> None:
-    await site.write(f"{mount}/rotators/pg", type="postgresql", hosts="db")
+    await site.write(f"{mount}/rotators/pg", type="postgresql", connection_url=ROTATOR_URL, hosts="db")
 
 
 async def prepare(site: Site) -> bytes:
