@@ -17,7 +17,7 @@ import yaml
 
 from holdfast.cluster.seal.providers import credentials as provider_credentials
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
-from holdfast.common.empty_settings import EMPTY_SETTING, find_empty_settings
+from holdfast.common.empty_settings import EMPTY_SETTING, RESTRICTING_SETTINGS, find_empty_settings
 from holdfast.common.file_kinds import is_directory, is_file
 from holdfast.common.insecure import FORBIDDEN
 from holdfast.common.text_files import decode_text
@@ -177,10 +177,18 @@ def _load_files(path: Path, files: Mapping[Path, str], warn: Callable[[str], Non
     else:
         document = _parse_yaml(files[path], path)
         config = _validate(document, path, _folder_of(files))
-        warnings = [f"{path}: {field}: {EMPTY_SETTING}" for field in find_empty_settings(document)]
+        warnings = _check_empty_settings(document, path)
     for warning in (*warnings, *_list_warnings(config, path)):
         warn(warning)
     return config
+
+
+def _check_empty_settings(document: object, path: Path) -> list[str]:
+    """Return a warning for each empty setting. Raises ConfigError for those that restrict something."""
+    messages = {field: f"{path}: {field}: {EMPTY_SETTING}" for field in find_empty_settings(document)}
+    if errors := [text for field, text in messages.items() if field.rpartition(".")[2] in RESTRICTING_SETTINGS]:
+        raise ConfigError("\n".join(errors))
+    return list(messages.values())
 
 
 def _list_warnings(config: NodeConfig, path: Path) -> list[str]:

@@ -22,7 +22,9 @@ from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 _TLS_MODE = re.compile(r"[\s?&](?:sslmode|tls)\s*=\s*[^\s&]")
-_LOOPBACK_URL = re.compile(r"(?:@|@tcp\(|\bhost=)(?:localhost|127(?:\.\d+){3}|\[::1\])(?:[:/)\s]|$)")
+_LOOPBACK_URL = re.compile(
+    r"(?:://|@|@tcp\(|\bhost=)(?:localhost|127(?:\.\d+){3}|\[::1\])(?::\d+|:{{port}})?(?:[/)\s?]|$)"
+)
 
 FOLDER = "rotators"
 

@@ -6,7 +6,6 @@ import pytest
 from support.node.core_node import CoreNode
 from support.samples.database import FakeDriver
 
-from holdfast.common import insecure
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.pki import PkiEngine
@@ -65,7 +64,9 @@ async def test_a_credential_or_an_unstorable_value_is_not_returned(unknown: dict
     assert await details(node) == before
 
 
-@pytest.mark.parametrize("unknown", [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}])
+@pytest.mark.parametrize(
+    "unknown", [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}, {"ssl_key": "x"}]
+)
 async def test_an_unknown_tls_setting_is_rejected_unless_it_is_empty(unknown: dict[str, Any]) -> None:
     node = await configured()
     with pytest.raises(InvalidArgument, match="looks like a TLS setting"):
@@ -76,18 +77,6 @@ async def test_an_unknown_tls_setting_is_rejected_unless_it_is_empty(unknown: di
 async def test_a_misspelled_parameter_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="did you mean password_policy"):
         await configure(await configured(), password_polcy="strong")
-
-
-@pytest.mark.parametrize("unknown", [{"sslmode": "verify-full"}, {"ssl_key": "x"}])
-async def test_an_unknown_tls_setting_can_be_forbidden(unknown: dict[str, Any]) -> None:
-    node = await configured()
-    insecure.export(forbid=True)
-    try:
-        with pytest.raises(InvalidArgument) as raised:
-            await configure(node, **unknown)
-    finally:
-        insecure.export(forbid=False)
-    assert raised.value.field == "other_details"
 
 
 async def test_a_known_parameter_is_rejected_among_the_other_details() -> None:

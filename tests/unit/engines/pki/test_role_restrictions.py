@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
-from support.node.pki import WEB, csr, issued, pki
+from support.node.pki import WEB, issued, pki
 
 from holdfast.engines.pki import engine
 from holdfast.proto.errors import InvalidArgument
@@ -61,7 +61,10 @@ async def test_a_patch_that_withdraws_any_name_withdraws_the_addresses_that_foll
 )
 async def test_usages_that_leave_none_are_rejected(name: str, value: Any) -> None:
     node = await pki()
-    for path, data in (("pki/roles/new", NO_FLAGS), ("pki/sign-verbatim", {"csr": csr("CN=a")})):
+    csr = (await node.ask("update", "pki/intermediate/generate/internal", {"common_name": "a", "key_type": "ec"}))[
+        "csr"
+    ]
+    for path, data in (("pki/roles/new", NO_FLAGS), ("pki/sign-verbatim", {"csr": csr})):
         with pytest.raises(InvalidArgument, match=name):
             await node.ask("update", path, data | {name: value})
         await node.ask("update", path, data | {name: []})

@@ -125,16 +125,23 @@ def test_vault_format_reports_every_empty_setting(value: Any) -> None:
         (VAULT_JSON, ("listener", "tcp", "tls_cipher_suites"), ","),
     ],
 )
-def test_empty_setting_still_starts_a_node_that_forbids_insecure_settings(
-    document: dict[str, Any], location: Location, value: Any
-) -> None:
-    _, warnings = load(replaced(document | {"insecure_settings": "forbid"}, location, value))
-    assert [warning for warning in warnings if f"{location[-1]}: is empty" in warning]
+def test_empty_restriction_stops_a_node(document: dict[str, Any], location: Location, value: Any) -> None:
+    with pytest.raises(ConfigError, match=f"{location[-1]}: is empty"):
+        load(replaced(document, location, value))
 
 
-@pytest.mark.parametrize("entries", [[], [""], [" "], [","]], ids=json.dumps)
-def test_blank_audit_destinations_allow_nothing(entries: list[str]) -> None:
-    config, _ = load(replaced(NODE_YAML, ("audit", "allowed_destinations"), entries))
+def test_misspelled_restriction_stops_a_node() -> None:
+    with pytest.raises(ConfigError, match="did you mean tls_min_version"):
+        load(replaced(VAULT_JSON, ("listener", "tcp", "tls_min_verison"), "tls13"))
+
+
+def test_another_empty_setting_still_starts_a_node_that_forbids_insecure_settings() -> None:
+    _, warnings = load(NODE_YAML | {"insecure_settings": "forbid", "plugin_tmpdir": ""})
+    assert [warning for warning in warnings if "plugin_tmpdir: is empty" in warning]
+
+
+def test_no_audit_destinations_allow_nothing() -> None:
+    config, _ = load(replaced(NODE_YAML, ("audit", "allowed_destinations"), []))
     destinations = Destinations(allowed=config.audit.allowed_destinations)
     for check in (
         destinations.check_stdout,
