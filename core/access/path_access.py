@@ -18,6 +18,7 @@ from holdfast.core.access.roles import list_roles
 from holdfast.core.audit_search.parameters import requested_timeout_s
 from holdfast.core.identity import identity_prefix, policies_of, with_identity
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.effective_identity import with_lapsed_groups
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.names import add_names
 from holdfast.core.identity_templates import UNKNOWN, Subject
@@ -35,7 +36,7 @@ from holdfast.core.policy.evaluation import Decider, operation_spec
 from holdfast.core.policy.kv_paths import resolve_api_path
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
-from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, TokenEntry, global_store, tokens_prefix
 from holdfast.core.tokens import roles as token_roles
 from holdfast.core.tokens.store import by_hash
 from holdfast.proto.errors import Fatal, PermissionDenied
@@ -194,7 +195,9 @@ class _Holders:
             except PermissionDenied:  # disabled, or deleted meanwhile
                 yield None
                 continue
-            verdict = await self._evaluate(entity.policies, entity.subject)
+            entry = TokenEntry(accessor="", policies=(), created=self._ctx.now, entity_id=id_)
+            token = with_lapsed_groups(AuthenticatedToken("", entry, self._scope, entity))
+            verdict = await self._evaluate_with_ceilings(token)
             verdict = self._restrict(verdict, Caller(policies=entity.policies, facts=entity.subject))
             yield verdict and {
                 "id": id_,
@@ -265,17 +268,22 @@ class _Holders:
     async def _evaluate_token(self, token: AuthenticatedToken) -> Verdict:
         """Return what a token may do, with its ceilings and its networks."""
         caller = token.caller
+        verdict = await self._evaluate_with_ceilings(token)
+        if not verdict or (self._restriction and self._restriction.denies(caller)):
+            return None
+        if token.entry.bound_cidrs and verdict["access"] == "allowed":
+            detail = f"the token works only from {', '.join(token.entry.bound_cidrs)}"
+            return verdict | {"access": "conditional", "detail": detail}
+        return verdict
+
+    async def _evaluate_with_ceilings(self, token: AuthenticatedToken) -> Verdict:
+        caller = token.caller
         verdict = await self._evaluate(caller.policies, caller.facts)
         if verdict and token.ceilings:
             policies = self._services.policies
             acl = await policies.acl(self._txn, self._scope, caller.policies)
             ceilings = [partial(policies.decide, self._txn, ceiling) for ceiling in token.ceilings]
             verdict = await self._run(Evaluation(policies, acl, caller.facts, self._prefix), ceilings)
-        if not verdict or (self._restriction and self._restriction.denies(caller)):
-            return None
-        if token.entry.bound_cidrs and verdict["access"] == "allowed":
-            detail = f"the token works only from {', '.join(token.entry.bound_cidrs)}"
-            return verdict | {"access": "conditional", "detail": detail}
         return verdict
 
     async def _evaluate(self, policies: tuple[str, ...], subject: Subject | None) -> Verdict:
