@@ -107,7 +107,7 @@ _WRITE: Mapping[str, Field] = {
     "options": _MountOptions("Engine-specific options. When tuning, only the given options change."),
     "local": Boolean("Make the mount local: its data is not replicated, and each cluster has its own."),
     "local_aliases": Boolean(
-        "Give each cluster its own entity aliases. For local auth methods only. Cannot be changed later.",
+        "Give each cluster its own entity aliases. Only for local auth methods, and their default. Cannot be changed.",
     ),
     **{name: Boolean(mount_tuning.NO_EFFECT) for name in _FLAGS},
     "config": Object("Initial tuning settings of the mount.", members={**mount_tuning.CONFIG, **_PLUGIN_VERSION}),
@@ -418,7 +418,7 @@ class MountsEngine:
             implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
             null_options=ctx.vault_api and isinstance(ctx.data["options"], NullMap),
             plugin=plugin,
-            local_aliases=bool(ctx.data["local_aliases"]),
+            local_aliases=kind is Kind.AUTH and bool(ctx.data["local"]) and ctx.data["local_aliases"] is not False,
             alias="" if written_type == type_ else written_type,
             **{name: bool(ctx.data[name]) for name in _FLAGS},
         )

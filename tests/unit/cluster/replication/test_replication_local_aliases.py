@@ -19,7 +19,8 @@ from holdfast.storage.transaction import Transaction
 
 
 async def enable(cluster: CoreNode, *, local_aliases: bool = True) -> str:
-    await cluster.ask("update", "sys/auth/site", {"type": "approle", "local": True, "local_aliases": local_aliases})
+    option = {} if local_aliases else {"local_aliases": False}
+    await cluster.ask("update", "sys/auth/site", {"type": "approle", "local": True, **option})
     return (await cluster.ask("read", "sys/auth"))["site/"]["accessor"]
 
 
