@@ -214,8 +214,9 @@ def revoke(
         raise LocalError("-mode=path requires a path, such as auth/userpass/login/amy.", field="-mode")
     if mode == "path":
         check_paths(app, PathUse.REVOCATION, named or "")
+        prefix = "/".join(filter(None, (named or "").split("/")))
         with app.client() as client:
-            response = client.logical.write(f"sys/leases/revoke-prefix/{named}", None)
+            response = client.logical.write(f"sys/leases/revoke-prefix/{prefix}", None)
         app.print_target()
         tokens_dialect(app).show_revocation(response)
         return

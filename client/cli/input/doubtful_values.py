@@ -41,25 +41,22 @@ def report_doubtful_values(app: App, parameters: Mapping[str, Any]) -> None:
         _warn_of_values_that_vault_rejects(app)
         return
     consequence = find_consequence(app.command, parameters)
-    doubts = [] if consequence is Consequence.READS else list(_describe_empty_parameters(app))
-    context_doubts: list[tuple[str, str]] = []
-    slash_doubts: list[tuple[str, str]] = []
+    may_stop = consequence in (Consequence.CHANGES, Consequence.MIGRATES)
+    rejects, asks = (Reaction.REJECT, Reaction.CONFIRM) if may_stop else (Reaction.WARN, Reaction.WARN)
+    changes = consequence is not Consequence.READS
+    doubts = [(*doubt, rejects) for doubt in _describe_empty_parameters(app)] if changes else []
     if consequence is not Consequence.LOCAL:
+        if app.vault_name:  # the variables are shared with scripts for Vault, in which these spellings are usual
+            rejects = asks = Reaction.WARN
         with suppress(LocalError):  # the command reports an invalid setting itself
             app = app.for_holdfast()
-            context_doubts += _describe_context_doubts(app)
-            if consequence is not Consequence.READS:
-                doubts += _describe_empty_variables(app)
-                slash_doubts += _describe_namespace_slashes(app)
-    stops_change = Reaction.REJECT if consequence is Consequence.CHANGES else Reaction.WARN
-    stops_migration = Reaction.REJECT if consequence is Consequence.MIGRATES else stops_change
-    for problem, advice in context_doubts:
-        report_doubtful(app, problem, advice, stops_change)
-    for problem, advice in doubts:
-        report_doubtful(app, problem, advice, stops_migration)
-    asks = Reaction.CONFIRM if stops_migration is Reaction.REJECT else Reaction.WARN
-    for problem, advice in slash_doubts:
-        report_doubtful(app, problem, advice, asks)
+            for_context = Reaction.WARN if consequence is Consequence.MIGRATES else rejects
+            doubts[:0] = [(*doubt, for_context) for doubt in _describe_context_doubts(app)]
+            if changes:
+                doubts += [(*doubt, rejects) for doubt in _describe_empty_variables(app)]
+                doubts += [(*doubt, asks) for doubt in _describe_namespace_slashes(app)]
+    for problem, advice, reaction in doubts:
+        report_doubtful(app, problem, advice, reaction)
 
 
 def _warn_of_values_that_vault_rejects(app: App) -> None:

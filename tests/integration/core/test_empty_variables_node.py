@@ -227,3 +227,6 @@ def test_vault_command_keeps_the_usual_spellings(site: Site) -> None:
         ):
             ended = run_as_vault(environment, site.running.cluster.directory, *line.split())
             assert (ended.code, ended.err) == (0, ""), (namespace, line)
+        site.write(f"{namespace}sys/mounts/own", type="kv", options={"version": "2"})
+        site.write(f"{namespace}own/data/a", data={"a": "1"})
+        assert run_as_vault(environment, site.running.cluster.directory, "kv", "copy", "own/a", "own/b").code == 0

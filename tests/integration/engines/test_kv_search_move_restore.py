@@ -58,13 +58,15 @@ def test_search_copy_and_move(holdfast: Holdfast) -> None:
     assert holdfast("kv search secret/shop DB").splitlines() == ["secret/shop/db", "secret/shop/sub/cache    uses=db"]
     assert "no secret below" in holdfast("kv search secret/shop absent", code=2)
     assert "add -recursive" in holdfast("kv move secret/shop secret/store", code=2)
-    assert "Would move 2 secrets" in holdfast("kv move -preview secret/shop/ secret/store")
+    assert "Would move 2 secrets" in holdfast("kv move -recursive -preview secret/shop secret/store")
     holdfast("kv copy -mount=secret shop/db store/")
-    assert "secret/store/db  FAILED: a secret already exists" in holdfast("kv move secret/shop/ secret/store", code=2)
+    assert "secret/store/db  FAILED: a secret already exists" in holdfast(
+        "kv move -recursive secret/shop secret/store", code=2
+    )
     holdfast("kv metadata delete secret/store/db")
-    assert [result["status"] for result in holdfast.json("kv move secret/shop/ secret/store")["data"]["results"]] == [
-        "moved"
-    ]
+    assert [
+        result["status"] for result in holdfast.json("kv move -recursive secret/shop secret/store")["data"]["results"]
+    ] == ["moved"]
     assert holdfast.json("kv list -recursive secret/store") == ["db", "sub/cache"]
 
 
@@ -88,11 +90,11 @@ def test_restore_previews_and_prunes_only_with_the_flag(holdfast: Holdfast) -> N
     holdfast("kv put -cas=0 secret/app/db v=old")
     at = now()
     holdfast("kv put -cas=1 secret/app/db v=new")
-    assert "write version 1 as 3" in holdfast("kv restore -preview secret/app/", at)
-    refused = holdfast.run("kv restore -yes secret/app/", at)
+    assert "write version 1 as 3" in holdfast("kv restore -recursive -preview secret/app", at)
+    refused = holdfast.run("kv restore -recursive -yes secret/app", at)
     assert (refused.code, "Add -prune" in refused.err) == (1, True)
     assert holdfast("kv get -field=v secret/app/db") == "new"
-    assert "Restored 1 secret" in holdfast("kv restore -prune secret/app/", at)
+    assert "Restored 1 secret" in holdfast("kv restore -recursive -prune secret/app", at)
     assert holdfast("kv get -field=v secret/app/db") == "old"
 
 
@@ -103,7 +105,7 @@ def test_a_snapshot_file_is_uploaded_for_a_restore_in_a_namespace(holdfast: Hold
     holdfast(f"operator raft snapshot save {tmp_path}/saved.hfsnap")
     at = now()
     holdfast("secrets disable -namespace=tenant apps")
-    holdfast(f"kv restore -namespace=tenant -snapshot={tmp_path}/saved.hfsnap apps/", at)
+    holdfast(f"kv restore -recursive -namespace=tenant -snapshot={tmp_path}/saved.hfsnap apps", at)
     assert holdfast("kv get -namespace=tenant -field=v apps/db") == "saved"
 
 
@@ -129,7 +131,7 @@ def test_a_disabled_mount_is_restored_from_each_kind_of_snapshot_after_key_rotat
         snapshot_id = json.load(response)["data"]["snapshot_id"]
     for snapshot in (name_of(inspect(file).metadata), snapshot_id, file, "auto"):
         holdfast("secrets disable team")
-        assert "The mount was enabled again" in holdfast(f"kv restore -snapshot={snapshot} team/", at)
+        assert "The mount was enabled again" in holdfast(f"kv restore -recursive -snapshot={snapshot} team", at)
         assert holdfast("kv get -field=v team/app/db") == "saved"
-    assert "upload it again" in holdfast(f"kv restore -snapshot={'0' * 64} team/", at, code=2)
-    assert "no scheduled snapshot" in holdfast("kv restore -snapshot=../saved team/", at, code=2)
+    assert "upload it again" in holdfast(f"kv restore -recursive -snapshot={'0' * 64} team", at, code=2)
+    assert "no scheduled snapshot" in holdfast("kv restore -recursive -snapshot=../saved team", at, code=2)

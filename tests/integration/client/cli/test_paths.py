@@ -108,7 +108,7 @@ def test_recursive_command_rejects_an_empty_path_and_an_empty_segment(cluster: C
     for path in ["''", "/", "M//", "M//app", "//M", *with_mount]:
         result = cluster.run(line, path)
         assert result.code == 1, (path, result)
-        assert "the path is empty" in result.err or "has an empty segment" in result.err, (path, result)
+        assert " is empty" in result.err or "has an empty segment" in result.err, (path, result)
     assert cluster.read_secret() == {"a": "1"}
 
 

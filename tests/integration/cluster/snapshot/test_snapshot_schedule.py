@@ -107,5 +107,5 @@ def test_a_disabled_mount_is_restored_from_a_scheduled_snapshot_in_s3(s3: str) -
             )
         for snapshot in (later[0], "auto"):
             holdfast("secrets disable team")
-            holdfast(f"kv restore -snapshot={snapshot} -at={at.isoformat()} team/")
+            holdfast(f"kv restore -recursive -snapshot={snapshot} -at={at.isoformat()} team")
             assert holdfast("kv get -field=v team/db") == "saved"
