@@ -72,7 +72,7 @@ async def resolve_entity(
         alias_metadata,
         now,
         random_bytes,
-        groups=groups,
+        groups=login.groups,
         other_names=login.other_aliases,
         custom_metadata=login.alias_custom_metadata,
         claimed_name="" if without_primary else login.claimed_name or "",  # a name is not worth a failed login

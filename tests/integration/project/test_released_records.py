@@ -20,6 +20,12 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "auth.cert.revocation:CrlMetadata.has_explicit_fail_open": "`_check_one` ignores it below the level",
+    "core.identity.records:Entity.alias_generations": "only copied from `Group.alias_generation`",
+    "core.identity.records:Entity.lapsed_groups": "`with_reported_groups` checks the level",
+    "core.identity.records:Group.alias_generation": "`with_alias` checks the level",
+    "engines.pki.records:CrlSettings.has_unlimited_staleness": "lifts a limit that `find_limit_s` sets only then",
+    "engines.pki.revocation.freshness:Heartbeat.has_default_limit": "`find_limit_s` checks the level",
     "core.identity.deleted_entities:DeletedEntity": "delete_entity compares the level",
     "core.identity.records:Entity.removed": "set only with a RemovedPerson",
     "core.identity.removed_people:RemovedLogin": "only in a RemovedPerson",

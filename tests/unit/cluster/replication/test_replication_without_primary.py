@@ -35,7 +35,9 @@ async def approle(cluster: ServedCluster, name: str, **role: Any) -> dict[str, A
 @virtual
 async def test_a_first_login_works_and_its_entity_can_be_disabled_later(alias_taken: bool) -> None:
     async with primary_and_secondary() as (primary, secondary):
-        await secondary.ask("update", "sys/auth/site", {"type": "approle", "local": True})
+        await secondary.ask(
+            "update", "sys/auth/site", {"type": "approle", "local": True, "local_aliases": not alias_taken}
+        )
         await lose(primary, secondary)
         login = await approle(secondary, "app")
         first = await secondary.auth("auth/site/login", login, token="")
