@@ -8,6 +8,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -19,8 +20,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
-from holdfast.core.plugin.internal.account_ids import new_account_id
-from holdfast.core.plugin.internal.accounts import Account, AccountRecord, account_of
+from holdfast.core.plugin.internal.accounts import Account, AccountId, AccountRecord, account_of
 from holdfast.core.plugin.internal.labels import label_of
 from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.presentation import Capture, Presentation, Reference
@@ -28,6 +28,8 @@ from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 NAME_BYTES_MAX = 256
+
+_ACCOUNT_ID_BYTES = 8
 
 
 type RecordWithWarnings[T: msgspec.Struct] = tuple[T, Sequence[str]]
@@ -203,5 +205,7 @@ async def _with_identity[T: msgspec.Struct](
     """Return a user or role with the ID and the creation time of the one that it updates, or else with new ones."""
     if before is not None:
         return msgspec.structs.replace(record, account_id=before.account_id, account_created=before.account_created)
-    account_id = await new_account_id(view, ctx.random_bytes)
+    account_id: AccountId = msgspec.UNSET
+    if await view.feature_level() >= FeatureLevel.V0_10:
+        account_id = ctx.random_bytes(_ACCOUNT_ID_BYTES).hex()
     return msgspec.structs.replace(record, account_id=account_id, account_created=ctx.now)

@@ -2,7 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 from unittest import mock
@@ -21,7 +21,7 @@ from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.cert import CertMethod
-from holdfast.auth.common import jwt_keys
+from holdfast.auth.common import jwt_keys, records
 from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.jwt import JwtMethod, OidcMethod
@@ -174,9 +174,12 @@ def replace_providers() -> Iterator[Callable[[], int]]:
         yield lambda: sum(replacement.call_count for _, _, replacement in replacements)
 
 
-def below_level_8() -> AbstractContextManager[object]:
+@contextmanager
+def below_level_8() -> Iterator[None]:
     """Store accounts, aliases and subscriptions as 0.8.0 did, without what tells two of one name apart."""
-    return storing_without("account_id", "account_created", "assigned", "alias_assigned")
+    empty_ids = mock.patch.object(records, "_ACCOUNT_ID_BYTES", 0)
+    with empty_ids, storing_without("account_created", "assigned", "alias_assigned"):
+        yield
 
 
 class Holder:
