@@ -1,7 +1,20 @@
-"""The names of extended key usages. Vault ignores a name with a prefix or an underscore, such as `client_auth`."""
+"""The names of key usages. Vault ignores an extended one with a prefix or an underscore, such as `client_auth`."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
+
+KEY_USAGES = {
+    "digitalsignature": "digital_signature",
+    "contentcommitment": "content_commitment",
+    "keyencipherment": "key_encipherment",
+    "dataencipherment": "data_encipherment",
+    "keyagreement": "key_agreement",
+    "certsign": "key_cert_sign",
+    "crlsign": "crl_sign",
+    "encipheronly": "encipher_only",
+    "decipheronly": "decipher_only",
+}
+"""The argument of `x509.KeyUsage` for each normalized name, in the order of the extension's bits."""
 
 _OIDS = {
     "any": "2.5.29.37.0",

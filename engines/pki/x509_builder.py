@@ -22,7 +22,7 @@ from cryptography.x509.oid import NameOID
 
 from holdfast.common.certificates.original_names import encode_with_names
 from holdfast.common.certificates.x509_reader import csr_subject, names_of, parse_certificate, parse_csr
-from holdfast.common.extended_key_usages import normalize_usage
+from holdfast.common.extended_key_usages import KEY_USAGES, normalize_usage
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.issuance import certificate_policies as policies
@@ -77,17 +77,6 @@ SIGNATURE_ALGORITHMS = {
 }
 """Vault's names of signature algorithms, each with its key type, hash size and whether it uses PSS."""
 
-_USAGES = {
-    "digitalsignature": "digital_signature",
-    "contentcommitment": "content_commitment",
-    "keyencipherment": "key_encipherment",
-    "dataencipherment": "data_encipherment",
-    "keyagreement": "key_agreement",
-    "certsign": "key_cert_sign",
-    "crlsign": "crl_sign",
-    "encipheronly": "encipher_only",
-    "decipheronly": "decipher_only",
-}
 CA_USAGES = ("key_cert_sign", "crl_sign")
 _ISSUER_EXTENSIONS = {
     x509.AuthorityKeyIdentifier.oid,
@@ -473,7 +462,7 @@ def csr_key_usage(csr: x509.CertificateSigningRequest) -> tuple[str, ...]:
         return ()
     return tuple(
         name
-        for name, attribute in _USAGES.items()
+        for name, attribute in KEY_USAGES.items()
         if name not in ("certsign", "crlsign")
         and (requested.key_agreement or not name.endswith("only"))  # otherwise the library raises
         and getattr(requested, attribute)
@@ -482,12 +471,12 @@ def csr_key_usage(csr: x509.CertificateSigningRequest) -> tuple[str, ...]:
 
 def usages(names: Iterable[str]) -> tuple[str, ...]:
     """Convert key usage names to `x509.KeyUsage` argument names. Unknown names are ignored, as in Vault."""
-    return tuple(_USAGES[name] for name in map(normalize_usage, names) if name in _USAGES)
+    return tuple(KEY_USAGES[name] for name in map(normalize_usage, names) if name in KEY_USAGES)
 
 
 def _key_usage(names: Iterable[str]) -> x509.ExtensionType:
     """Encode key usages. Unlike `x509.KeyUsage`, allow encipherOnly and decipherOnly without keyAgreement."""
-    bits = "".join("1" if name in names else "0" for name in _USAGES.values()).rstrip("0")
+    bits = "".join("1" if name in names else "0" for name in KEY_USAGES.values()).rstrip("0")
     unused = -len(bits) % 8
     value = (int(bits, 2) << unused).to_bytes((len(bits) + unused) // 8)
     return x509.UnrecognizedExtension(x509.KeyUsage.oid, bytes((0x03, len(value) + 1, unused)) + value)

@@ -158,8 +158,8 @@ def parse_request(
                 field="recover_snapshot_id",
             )
         parameters = _body(content_type, body)
-    elif method == "DELETE" and route in _REKEY:
-        parameters = _body(content_type, body)  # the nonce
+    elif method == "DELETE" and route in _CEREMONIES:
+        parameters |= _body(content_type, body)  # the nonce
     if method == "SCAN":
         parameters["recursive"] = True
     if route in _METRICS and accept.startswith(_OPEN_METRICS):
@@ -190,7 +190,7 @@ _METRICS = Routes("sys: metrics")
 _OPEN_METRICS = "application/openmetrics-text"
 """The Accept header that identifies Prometheus."""
 
-_REKEY = Routes("sys: rekey/init")
+_CEREMONIES = Routes("sys: generate-root/attempt rekey/init")
 
 _OCSP_GET = "ocsp/M"
 """The start of an OCSP request in a path: in base64, every DER sequence starts with M."""

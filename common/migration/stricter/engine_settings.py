@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from holdfast.common.extended_key_usages import FLAGS, KEY_USAGES, normalize_usage, to_oids
 from holdfast.common.migration.inventory import Inventory
 from holdfast.common.migration.stricter.difference import Difference
 
@@ -26,7 +27,24 @@ def _find_unexpanded_urls(inventory: Inventory) -> Iterator[str]:
                 yield f"{path}: {switch} is false"
 
 
+def _find_unknown_usages(inventory: Inventory) -> Iterator[str]:
+    for mount in inventory.mounts("pki"):
+        for path, role in inventory.objects(f"{mount.path}roles/"):
+            usages, purposes = role.get("key_usage") or (), role.get("ext_key_usage") or ()
+            if usages and KEY_USAGES.keys().isdisjoint(map(normalize_usage, usages)):
+                yield f"{path}: key_usage"
+            if purposes and not (to_oids(purposes) or any(map(role.get, (*FLAGS, "ext_key_usage_oids")))):
+                yield f"{path}: ext_key_usage"
+
+
 DIFFERENCES = (
+    Difference(
+        "PKI roles without a usage",
+        _find_unknown_usages,
+        "These roles issue nothing and cannot be imported, because none of the usages that they list is known."
+        " Correct the names, or write [] for no restriction.",
+        "Vault issues certificates that are valid for every usage.",
+    ),
     Difference(
         "AWS MFA",
         _find_unused_mfa_devices,

@@ -119,6 +119,7 @@ accepted:
     values: ['""', "[]", "{}"]
   - reason: As on Vault, a certificate then lacks the extension. Vault's clients send such lists, so they are accepted.
     parameters: ["pki/roles/{role} *key_usage*", "pki/*sign-verbatim* *key_usage"]
+    values: ['""', "[]", "{}"]
   - reason: An empty list means no extension, and an omitted one the default. A blank list is rejected.
     parameters: ["pki/managed/* key_usage", "pki/managed/* purposes"]
     values: ['""', "[]", "{}"]

@@ -80,5 +80,6 @@ def test_general(servers: Servers) -> None:
         api.post("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="")
         for names in (["ocsp_servers"], ["issuing_certificates"], []):
             api.configure("pki/issuer/default", **dict.fromkeys(names, "http://127.0.0.1:1"))
+        api.configure("pki/roles/domain", allowed_domains="example.test", key_type="ec")
         api.post("pki/roles/web", allow_any_name="1", key_type="ec", ttl="1h", max_ttl="")
         api.post("pki/issue/web", common_name="web.example.test", ttl="")

@@ -50,7 +50,10 @@ def compare_null_autopilot_settings(api: Session) -> None:
     }
     api.post(path, **settings)
     for name in settings:
-        api.configure(path, **{name: None})
+        if name != "min_quorum":
+            api.configure(path, **{name: None})
+    api.post(path, min_quorum=None)  # only Holdfast rejects it
+    api.configure(path, min_quorum=3)
 
 
 def compare_rotation_settings(api: Session) -> None:

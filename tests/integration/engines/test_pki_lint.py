@@ -39,7 +39,14 @@ def lint(tmp_path, capsys):
     return findings
 
 
-ROLE = {**WEB, "key_usage": "DigitalSignature", "allowed_uri_sans": "*", "country": "DE", "ou": "R&D"}
+ROLE = {
+    **WEB,
+    "key_usage": "DigitalSignature",
+    "allow_ip_sans": True,
+    "allowed_uri_sans": "*",
+    "country": "DE",
+    "ou": "R&D",
+}
 
 
 @pytest.mark.parametrize("key_type", ["ec", "rsa", "ed25519"])

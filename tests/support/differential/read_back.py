@@ -56,8 +56,8 @@ _ACTIONS = (
 _CREDENTIAL = re.compile(
     r"(.*_)?(password|password_hash|bindpass|secret|secret_key|private_key|credentials|jwt|keytab)"
 )
-_CLEARED_BY_NULL = ("custom_metadata", "description", "metadata", "policies", "token_policies")
-"""The parameters for which null is compared. Unlike in Vault, it does not clear one that may be a restriction."""
+_CLEARED_BY_NULL = ("custom_metadata", "description", "metadata")
+"""The parameters for which null is compared. Unlike in Vault, it is rejected for one that may be a restriction."""
 _EMPTY: Mapping[str, Any] = {"string": "", "integer": 0, "boolean": False, "array": [], "object": {}}
 _SAMPLES: Mapping[str, Any] = {
     "*policies": ["Deploy", "audit"],

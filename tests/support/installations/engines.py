@@ -105,7 +105,8 @@ def add_pki(vault: Api, rng: Random, path: str) -> list[Request]:
             ou=[team],
         )
         domain = f"{team}.example.test"
-        vault.write(f"{path}/roles/{team}", allowed_domains=domain, allow_subdomains=True, **ec_key(vault), **settings)
+        allowed = {"allowed_domains": domain, "allow_subdomains": True, "allow_ip_sans": True}
+        vault.write(f"{path}/roles/{team}", **allowed, **ec_key(vault), **settings)
         for name in (f"web.{domain}", rng.choice([domain, f"*.{domain}", "other.test"])):
             body = {"common_name": name, **some(rng, ttl=["5h", "100h"], ip_sans=["10.0.0.1"])}
             requests.append(Request("POST", f"{path}/issue/{team}", body))

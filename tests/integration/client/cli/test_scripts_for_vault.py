@@ -161,3 +161,17 @@ def test_holdfast_takes_recovery_flags_and_warns_of_inactive_keys(tmp_path: Path
         cluster.wait_serving()
         holdfast("operator rekey -init -key-shares=1 -key-threshold=1", VAULT_TOKEN=created["root_token"])
         assert "NOT active" in holdfast("operator rekey", key, VAULT_TOKEN=created["root_token"]).err
+
+
+def test_only_holdfast_asks_before_a_write_drops_a_restriction(vault: Command, holdfast: Command) -> None:
+    vault("secrets enable -path=hosts ssh")
+    role = "hosts/roles/backup key_type=ca allow_user_certificates=true"
+    holdfast(f"write {role} max_ttl=1h")
+    error = holdfast(f"write {role} allowed_users=archive", code=1).err
+    assert "resets what it omits: max_ttl" in error
+    assert "-yes" in error
+    assert holdfast("read -field=max_ttl hosts/roles/backup").out.strip() == "3600"
+    for run, line in ((holdfast, f"write -yes {role}"), (vault, f"write {role}")):
+        holdfast(f"write {role} max_ttl=1h")
+        run(line)
+        assert holdfast("read -field=max_ttl hosts/roles/backup").out.strip() == "0"

@@ -6,3 +6,7 @@
   fields: ["*running_plugin_version", version]
   difference: The versions of the server and of its built-in plug-ins contain Holdfast's version.
   reason: "Security: operators and vulnerability scanners must be able to tell which program and release is running."
+- requests: ["* */roles/*"]
+  fields: [data.allow_ip_sans]
+  difference: A PKI role that is written without `allow_ip_sans` and `allow_any_name` has `allow_ip_sans=false`, and certifies only loopback addresses.
+  reason: "Security: in Vault, a role for one domain certifies every IP address."

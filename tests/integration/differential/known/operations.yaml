@@ -10,3 +10,7 @@
   fields: [data.enabled]
   difference: A write that changes only `enabled` takes effect. Vault acknowledges and discards it.
   reason: "Security: an operator who turns rotation back on must not be left with a key that is not rotated."
+- requests: [POST sys/storage/raft/autopilot/configuration]
+  fields: [status]
+  difference: "`null` for a stored `min_quorum` is rejected, as for every stored restriction."
+  reason: "Safety: Vault reads it as 0, and the client may have meant to keep the value."
