@@ -21,7 +21,8 @@ _PUTS = {Operation.CREATE, Operation.UPDATE}
 _NEVER_REJECTED = re.compile(r"(?:^|/)(?:login|renew|revoke)(?:[-/]|$)")
 """The routes of logins, renewals and revocations, which must not fail over a spelling."""
 
-_MOUNTS = frozenset({("sys", "mounts/{path...}"), ("sys", "auth/{path...}")})
+_NAMED_IN_SYS = ("policy/", "policies/", "namespaces/")
+"""The other names in `sys/` are paths of mounts and devices, which are listed with a final slash."""
 _NAMESPACE = ("sys", "namespaces/{path...}")
 
 
@@ -53,7 +54,8 @@ async def check_final_slash(router: Router, txn: Transaction, request: Request) 
 
 def _selects_parent(found: MatchedPath, operation: Operation) -> bool:
     """Return whether the path ends with a name that may have several segments, and that is written without a slash."""
-    if not found.spec.pattern.endswith("...}") or found.endpoint in _MOUNTS:
+    mount, pattern = found.endpoint
+    if not pattern.endswith("...}") or (mount == "sys" and not pattern.startswith(_NAMED_IN_SYS)):
         return False
     if operation is Operation.DELETE:
         return True

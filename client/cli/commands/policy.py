@@ -15,7 +15,6 @@ from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import ignored_yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
 from holdfast.client.cli.input.data import FILE_BYTES_MAX, check_size
-from holdfast.client.cli.input.paths import check_changed_name
 from holdfast.client.cli.output.errors import EXIT_REMOTE, reading
 from holdfast.client.cli.output.formats import table
 from holdfast.client.local_errors import LocalError
@@ -83,6 +82,8 @@ def write(app: App, name: str, file: str) -> None:
       holdfast policy write web-app web-app.hcl
       echo 'path "secret/data/web/*" { capabilities = ["read"] }' | holdfast policy write web -
     """
+    from holdfast.client.cli.input.paths import check_changed_name
+
     check_changed_name(name)
     text = _read(file)
     app.write(f"sys/policies/acl/{name.lower()}", {"policy": text})
@@ -138,6 +139,8 @@ def delete(app: App, name: str) -> None:
     Example:
       holdfast policy delete web-app
     """
+    from holdfast.client.cli.input.paths import check_changed_name
+
     check_changed_name(name)
     app.delete(f"sys/policies/acl/{name.lower()}")
     app.print_message("Deleted.", vault=f"Success! Deleted policy: {name.lower()}")

@@ -462,9 +462,9 @@ def test_previews_prompts_summaries_and_the_hint_name_the_target(
     hint = re.search("`holdfast (.*)`", run("delete -recursive apps"))[1]
     assert "Undeleted 3 secrets" in holdfast(f"{hint} apps")
     run("undelete -recursive -since=1h apps")
-    run("copy apps/shop/ apps/copied/")
-    run("move -preview apps/shop/ apps/moved/")
-    run(f"restore -preview -at={datetime.now(UTC).isoformat()} apps/")
+    run("copy -recursive apps/shop apps/copied")
+    run("move -recursive -preview apps/shop apps/moved")
+    run(f"restore -recursive -preview -at={datetime.now(UTC).isoformat()} apps")
     run("destroy -recursive apps", 1)
     monkeypatch.setattr(App, "interactive", True)
     run("destroy -recursive apps", 1, stdin="no\n")

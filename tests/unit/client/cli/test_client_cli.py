@@ -533,7 +533,8 @@ def test_login_verifies_token_and_stores_it_with_owner_only_permissions(
     assert TOKEN not in done.out + done.err
     assert stored.read_text() == TOKEN + "\n"
     assert stored.stat().st_mode & 0o777 == 0o600
-    assert command("kv", "put", "secret/a/b", "x=1", HOLDFAST_TOKEN="").code == 0
+    assert command("kv", "put", "secret/a/b", "x=1").code == 0
+    assert command("kv", "get", "secret/a/b", HOLDFAST_TOKEN="").code == 0
     stored.chmod(0o644)
     refused = command("kv", "get", "secret/a/b", HOLDFAST_TOKEN="")
     assert (refused.code, "chmod 600" in refused.err) == (1, True)

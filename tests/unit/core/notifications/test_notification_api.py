@@ -31,9 +31,9 @@ ALL = '{ capabilities = ["create", "read", "update", "delete", "list", "sudo"] }
 @notified()
 async def test_write_changes_only_what_it_names(inbox: Inbox, site: Site) -> None:
     await subscribe(site, types=["kv-v2/*"], paths=["secret/a"])
-    assert await site.write(APP, format="slack", paths=[]) == {}
+    assert await site.write(APP, format="slack", paths=["*"]) == {}
     shown = await ask(site, "read", APP)
-    assert (shown["format"], shown["types"], shown["paths"], shown["state"]) == ("slack", ["kv-v2/*"], [], "active")
+    assert (shown["format"], shown["types"], shown["paths"], shown["state"]) == ("slack", ["kv-v2/*"], ["*"], "active")
     assert await ask(site, "list", SUBSCRIPTIONS) == {"keys": ["app"], "key_info": {"app": shown}}
     assert await site.write(f"{APP}/test") == {"delivered": True, "error": ""}
     assert [attempt.url for attempt in inbox.attempts] == [URL]

@@ -78,7 +78,7 @@ async def test_filters_change_only_with_the_owners_rights_or_with_the_url(inbox:
     wide = BASE + grant("secret/*")
     await subscribe(await create_user(site, "owner", wide), types=["kv-v2/data-*"], paths=["secret/shop/*"])
     other = await create_user(site, "other", BASE + SHOP)
-    for change in ({"paths": []}, {"paths": ["secret/shop/a*"]}, {"types": []}):
+    for change in ({"paths": ["*"]}, {"paths": ["secret/shop/a*"]}, {"types": ["*"]}):
         with pytest.raises(PermissionDenied, match="send url"):
             await other.write(APP, **change)
     await other.write(APP, paths=["secret/shop/*"], paused=False)
@@ -87,7 +87,7 @@ async def test_filters_change_only_with_the_owners_rights_or_with_the_url(inbox:
     await (await create_user(site, "owner", wide)).write(APP, paths=["secret/hidden"])
     await put(site, "hidden")
     assert await inbox.take() == ["app kv-v2/data-write secret/data/hidden"]
-    await other.write(APP, url=URL, paths=[])
+    await other.write(APP, url=URL, paths=["*"])
     await put(site, "hidden", "shop/db")
     assert await inbox.take() == ["app gap access", "app kv-v2/data-write secret/data/shop/db"]
 

@@ -73,6 +73,7 @@ async def test_forwarded_request_keeps_its_final_slash() -> None:
     [
         ("sys/namespaces/team", {}),
         ("sys/policies/acl/team", {"policy": 'path "a" { capabilities = ["deny"] }'}),
+        ("sys/policy/team", {"policy": 'path "a" { capabilities = ["deny"] }'}),
         ("secret/metadata/team", {"max_versions": 3}),
         ("identity/group/name/team", {}),
     ],
