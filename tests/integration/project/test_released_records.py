@@ -20,6 +20,7 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "engines.kv.secret:Secret.overrides_max_versions": "records.with_own_limit compares the level",
     "auth.cert.revocation:CrlMetadata.has_explicit_fail_open": "`_check_one` ignores it below the level",
     "core.identity.records:Entity.alias_generations": "only copied from `Group.alias_generation`",
     "core.identity.records:Entity.lapsed_groups": "`with_reported_groups` checks the level",

@@ -168,6 +168,15 @@ async def test_misspelled_or_misplaced_option_is_rejected(tmp_path: Path, option
     await node.devices.close()
 
 
+async def test_rotation_that_deletes_files_needs_a_unit(tmp_path: Path) -> None:
+    node = await audited_node(tmp_path)
+    options = {"file_path": str(tmp_path / "new"), "rotate_duration": "24", "rotate_max_files": "7"}
+    with pytest.raises(InvalidArgument, match="needs a unit"):
+        await node.ask("update", "sys/audit/new", {"type": "file", "options": options})
+    await node.ask("update", "sys/audit/new", {"type": "file", "options": options | {"rotate_duration": "24h"}})
+    await node.devices.close()
+
+
 async def test_nonce_in_token_metadata_stays_hashed(tmp_path: Path) -> None:
     node = await audited_node(tmp_path)
     auth = await node.create_token("reader", meta={"nonce": "ec2-credential", "instance_id": "i-1"})

@@ -302,6 +302,14 @@ async def test_force_revocation_ignores_engine_failure() -> None:
     assert await count_lease_records(rig) == 0
 
 
+async def test_force_revocation_with_a_final_slash_keeps_a_lease_that_fails() -> None:
+    rig = await lease_node(failures=1)
+    await issue_lease(rig)
+    await rig.ask("update", "sys/leases/revoke-force/lease", has_final_slash=True, vault_api=False)
+    await rig.jobs.expire_leases()
+    assert (rig.jobs.observer.revocations["forced"], await count_lease_records(rig)) == (0, 1)
+
+
 async def test_force_revocation_over_vaults_api_tries_engine_before_responding() -> None:
     rig = await lease_node(failures=1)
     await rig.ask("update", "lease/config/working", {"ttl": "60s"})

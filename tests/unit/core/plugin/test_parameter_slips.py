@@ -30,6 +30,7 @@ from holdfast.server.plugins import load
 REJECTED: Any = object()
 METHODS = {Operation.CREATE: "POST", Operation.UPDATE: "POST", Operation.PATCH: "PATCH"}
 NEVER_FAILS_OVER_A_NAME = re.compile(r"login|renew|revoke|destroy|check-in|oidc/|mfa/validate|person-removal/start")
+RETENTIONS = re.compile(r".* (delete_version_after|recovery_window)|pki/.* (issuer_|acme_account_)?safety_buffer")
 NAME_CHARS_MIN = 6
 """A shorter name has too many neighbors that clients send on purpose."""
 
@@ -163,6 +164,16 @@ async def test_duration_is_the_meant_one_or_an_error() -> None:
         for parameter, slip, value in accepted
         if not slips.is_meant_duration(to_seconds(value), slip)
     ]
+
+
+async def test_retention_needs_a_unit_and_a_whole_second() -> None:
+    site = await get_site()
+    parameters = [one for one in site.having(Duration) if RETENTIONS.fullmatch(f"{one.path} {one.location[-1]}")]
+    assert len(parameters) >= 7
+    for parameter in parameters:
+        assert (site.send(parameter, "30"), site.send(parameter, "30ms")) == (REJECTED, REJECTED), str(parameter)
+        assert [site.send(parameter, value) for value in ("30s", "86400")] == [30, 86_400]
+        assert site.send(parameter, 30) == (REJECTED if "recovery" in str(parameter) else 30), "as Terraform sends it"
 
 
 @pytest.mark.parametrize(("kind", "typed"), [(Integer, slips.INTEGERS), (Boolean, slips.BOOLEANS)], ids=["int", "bool"])
