@@ -28,7 +28,7 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
 
     ui.click("Remove")
     ui.click("Remove")
-    ui.expect_text("The removal is complete")
+    ui.expect_text("some access may still be theirs")
     ui.expect_text("No token, lease or subscription was found")
     ui.check("removal")
     assert {login["accessor"], orphan} & accessors() == {orphan}
@@ -39,3 +39,15 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
     ui.expect_text("Created objects")
     ui.expect_text("Nothing was found")
     assert orphan not in accessors()
+
+    ui.click("Keep ann@leavers.example.com")
+    page.get_by_role("dialog").get_by_role("button", name="Keep").click()
+    ui.expect_text("The removal is complete")
+    page = ui.open("/identity/entities")
+    expect(page.get_by_role("row").filter(has_text=login["entity_id"])).to_contain_text("removed")
+
+    page = ui.open(f"/identity/entities/{login['entity_id']}/removal")
+    ui.click("Restore person")
+    ui.click("Restore person")
+    ui.expect_text("The person was restored")
+    api.request("POST", "auth/leavers/login/ann", {"password": "a-long-password"})

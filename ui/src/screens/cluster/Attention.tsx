@@ -8,6 +8,7 @@ const REASONS = {
   not_revoked: { tone: "danger", label: "Not revoked" },
   not_rotated: { tone: "danger", label: "Not rotated" },
   not_delivered: { tone: "danger", label: "Not delivered" },
+  removed: { tone: "warning", label: "Still removed" },
   expired: { tone: "danger", label: "Expired" },
   expiring: { tone: "warning", label: "Expiring" },
   fallback: { tone: "danger", label: "Fallback in use" },

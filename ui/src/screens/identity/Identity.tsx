@@ -31,6 +31,7 @@ import {
 import { matchesFilter } from "../../lib/text";
 import { GeneratedForm, requireAbsent } from "../generated/ObjectForm";
 import { Aliases, Members } from "./Relations";
+import { RemovedBadge } from "./RemovedBadge";
 import {
   findId,
   type IdentityKind,
@@ -91,9 +92,12 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
                 {
                   header: "Name",
                   cell: (row) => (
-                    <Link class="wrap" to={`${screen}/${row.id}`}>
-                      {labelOf(row)}
-                    </Link>
+                    <>
+                      <Link class="wrap" to={`${screen}/${row.id}`}>
+                        {labelOf(row)}
+                      </Link>
+                      <RemovedBadge entity={row} />
+                    </>
                   ),
                 },
                 {
@@ -166,7 +170,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
       {kind === "entity" && (
         <Allowed path={`${REMOVAL}/preview`} needs={[["update"], ["sudo"]]}>
           <LinkButton icon={UserX} to={`${screen}/${id}/removal`}>
-            Remove person
+            {stored.removed ? "Removal" : "Remove person"}
           </LinkButton>
         </Allowed>
       )}
@@ -180,17 +184,19 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
         >
           <p>
             {kind === "entity"
-              ? "Its aliases and MFA enrollments are deleted, and its tokens stop working. The next login creates a new entity, so use Remove person to end someone's access."
+              ? "Its aliases and MFA enrollments are deleted, and its tokens and leases are revoked. The next login creates a new entity, so use Remove person to end someone's access."
               : "Its members lose its policies."}
           </p>
         </ConfirmButton>
       )}
     </>
   );
-  const badges = stored?.disabled ? (
-    <Badge tone="danger">disabled</Badge>
-  ) : (
-    stored?.type && <Badge>{stored.type}</Badge>
+  const badges = (
+    <>
+      <RemovedBadge entity={stored} />
+      {stored?.disabled && <Badge tone="danger">disabled</Badge>}
+      {stored?.type && <Badge>{stored.type}</Badge>}
+    </>
   );
   return (
     <Page

@@ -7,6 +7,7 @@ import { Link } from "../../app/router";
 import { useSession } from "../../app/session";
 import { Allowed, Async, Button, Card, ConfirmButton, ConfirmDialog, Select, Table, TextField } from "../../components";
 import { useMounts } from "../mounts/mounts";
+import { RemovedBadge } from "./RemovedBadge";
 import { findId, type IdentityKind, KINDS, labelOf, listPage, type Principal } from "./records";
 
 const NONE = <p class="card-body muted">None</p>;
@@ -122,7 +123,8 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
     async (signal) => (ids?.length && !limited ? listPage(kind, undefined, signal) : []),
     [ids?.length],
   );
-  const nameOf = (id: string) => labelOf(known.data?.find((one) => one.id === id) ?? { id, name: id });
+  const find = (id: string) => known.data?.find((one) => one.id === id);
+  const nameOf = (id: string) => labelOf(find(id) ?? { id, name: id });
 
   /** The API replaces the whole list, so start from the current members and not from those on the screen. */
   const change = async (edit: (members: string[]) => string[]) => {
@@ -153,9 +155,12 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
           {
             header: "Name",
             cell: (id) => (
-              <Link class="wrap" to={`${KINDS[kind].screen}/${id}`}>
-                {nameOf(id)}
-              </Link>
+              <>
+                <Link class="wrap" to={`${KINDS[kind].screen}/${id}`}>
+                  {nameOf(id)}
+                </Link>
+                <RemovedBadge entity={find(id)} />
+              </>
             ),
           },
           {

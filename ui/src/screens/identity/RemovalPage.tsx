@@ -1,5 +1,5 @@
-/** Previews the removal of a person, starts it, and follows it. */
-import { UserX } from "lucide";
+/** Previews the removal of a person, starts it, follows it, and undoes it. */
+import { UserCheck, UserX } from "lucide";
 import { useState } from "preact/hooks";
 import { api, isNotFound } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -7,7 +7,6 @@ import {
   Alert,
   Allowed,
   Async,
-  Badge,
   Card,
   Checkbox,
   ConfirmButton,
@@ -18,8 +17,9 @@ import {
   Time,
 } from "../../components";
 import { RemovalPreview } from "./RemovalPreview";
+import { RemovedBadge } from "./RemovedBadge";
 import { KINDS, labelOf, type Principal } from "./records";
-import { describeState, type Preview, REMOVAL, type Status } from "./removal";
+import { type Credential, describeState, kindLabel, type Preview, REMOVAL, type Status } from "./removal";
 
 const REFRESH_MS = 1000;
 
@@ -52,18 +52,35 @@ export function RemovalPage({ id }: { id: string }) {
     [id],
     { refreshMs: isFollowing ? REFRESH_MS : 0 },
   );
-  const start = async () => {
-    await api.write(`${REMOVAL}/start`, { person: id, revoke_created: revokeCreated });
+  const kept = status.data?.person.removed ? status.data.kept : [];
+  const send = async (route: string, parameters = {}) => {
+    await api.write(`${REMOVAL}/${route}`, { person: id, ...parameters });
     setFollowing(true);
     status.reload();
     entity.reload();
   };
+  // What was created is no longer kept if it is to be revoked.
+  const keptNames = kept.filter((one) => !revokeCreated || !preview.data?.created.some(isSelectedBy(one)));
+  const start = () => send("start", { revoke_created: revokeCreated, keep: keptNames });
+  const keep = (remainder: string) => send("start", { keep: [...kept, remainder] });
+  const restore = status.data?.person.removed && (
+    <Allowed path={`${REMOVAL}/restore`} needs={[["update"], ["sudo"]]}>
+      <ConfirmButton
+        icon={UserCheck}
+        action="Restore person"
+        question="Let them return?"
+        onConfirm={() => send("restore")}
+      >
+        <p>They can log in again, with the policies and groups of their entity. What was revoked stays revoked.</p>
+      </ConfirmButton>
+    </Allowed>
+  );
   const name = entity.data ? labelOf(entity.data) : id;
   const action = (
     <Allowed path={`${REMOVAL}/start`} needs={[["update"], ["sudo"]]}>
       <ConfirmButton icon={UserX} action="Remove" question={`Remove ${name}?`} onConfirm={start}>
         <p>
-          Their entity is disabled, and their tokens and leases are revoked in every cluster. A revocation cannot be
+          Their logins are rejected, and their tokens and leases are revoked in every cluster. A revocation cannot be
           undone.
         </p>
         <Checkbox
@@ -83,22 +100,34 @@ export function RemovalPage({ id }: { id: string }) {
         { label: title, to: screen },
         { label: name, to: `${screen}/${id}` },
       ]}
-      badges={entity.data?.disabled && <Badge tone="danger">disabled</Badge>}
-      actions={action}
+      badges={<RemovedBadge entity={status.data?.person} />}
+      actions={
+        <>
+          {restore}
+          {action}
+        </>
+      }
     >
-      {status.data && <Progress status={status.data} isEnabled={entity.data?.disabled === false && !entity.loading} />}
+      {status.data && <Progress status={status.data} onKeep={keep} />}
       {!!status.error && !preview.error && <ErrorState error={status.error} retry={status.reload} />}
-      <Async query={preview}>{(data) => <RemovalPreview preview={data} />}</Async>
+      <Async query={preview}>
+        {(data) => <RemovalPreview preview={data} remnants={status.data?.not_recalled ?? []} />}
+      </Async>
     </Page>
   );
 }
 
-function Progress({ status, isEnabled }: { status: Status; isEnabled: boolean }) {
+const isSelectedBy =
+  (kept: string) =>
+  ({ accessor, path }: Credential) =>
+    kept === accessor || kept === path;
+
+function Progress({ status, onKeep }: { status: Status; onKeep: (id: string) => Promise<void> }) {
   const { revoked, pending_leases, unconfirmed_clusters, deleted_subscriptions } = status;
   return (
     <Card title="Last removal">
-      {isEnabled ? (
-        <Alert tone="warning">The entity was enabled again after this removal.</Alert>
+      {!status.person.removed ? (
+        <Alert tone="warning">The person was restored after this removal.</Alert>
       ) : (
         <Alert tone={status.state === "complete" ? "success" : "warning"}>{describeState(status)}.</Alert>
       )}
@@ -109,9 +138,38 @@ function Progress({ status, isEnabled }: { status: Status; isEnabled: boolean })
           ["Leases", String(revoked.leases)],
           ["Created objects", revoked.created ? String(revoked.created) : undefined],
           ["Deleted subscriptions", deleted_subscriptions.join(", ") || undefined],
+          ["Kept", status.kept.join(", ") || undefined],
           ["Not confirmed by", unconfirmed_clusters.join(", ") || undefined],
         ]}
       />
+      {status.person.removed && status.remaining.length > 0 && (
+        <Table
+          label="What keeps its access"
+          rows={status.remaining}
+          pageSize={10}
+          rowKey={({ id, cluster }) => id + cluster}
+          columns={[
+            { header: "Keeps its access", cell: ({ kind }) => kindLabel(kind) },
+            { header: "Name", cell: ({ id, name, path }) => name || <code>{path || id}</code> },
+            { header: "Cluster", secondary: true, cell: ({ cluster }) => cluster },
+            {
+              header: "Actions",
+              actions: true,
+              cell: ({ id, name, path }) => (
+                <ConfirmButton
+                  small
+                  action="Keep"
+                  label={`Keep ${name || path || id}`}
+                  question={`Keep ${name || path || id}?`}
+                  onConfirm={() => onKeep(id)}
+                >
+                  <p>It keeps its access, and the removal can complete. Keep only what the person cannot use.</p>
+                </ConfirmButton>
+              ),
+            },
+          ]}
+        />
+      )}
       {pending_leases.length > 0 && (
         <Table
           label="Pending leases"

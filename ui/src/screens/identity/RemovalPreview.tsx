@@ -1,7 +1,7 @@
 /** What a person holds, created and read. */
 import { Alert, Card, type Column, Empty, Table, Time } from "../../components";
 import { CoverageGaps } from "../audit/Coverage";
-import { type Access, kindLabel, listDoubts, type Preview } from "./removal";
+import { type Access, kindLabel, listDoubts, type Preview, type Unrecalled } from "./removal";
 
 const PAGE_SIZE = 10;
 
@@ -17,8 +17,9 @@ const ACCESS_COLUMNS: Column<Access>[] = [
   { header: "Count", numeric: true, cell: ({ count }) => count.toLocaleString("en") },
 ];
 
-export function RemovalPreview({ preview }: { preview: Preview }) {
+export function RemovalPreview({ preview, remnants }: { preview: Preview; remnants: Unrecalled[] }) {
   const doubts = listDoubts(preview);
+  const unrecalled = [...remnants, ...(preview.not_recalled ?? [])];
   const held = [
     ...preview.tokens.map((token) => ({ ...token, kind: "token", key: token.accessor })),
     ...preview.leases.map((lease) => ({ ...lease, kind: "lease", path: lease.lease_id, key: lease.lease_id })),
@@ -64,6 +65,22 @@ export function RemovalPreview({ preview }: { preview: Preview }) {
           ]}
         />
       </Card>
+      {unrecalled.length > 0 && (
+        <Card flush title="What Holdfast cannot recall" description="They may still have these.">
+          <Table
+            label="What Holdfast cannot recall"
+            rows={unrecalled}
+            pageSize={PAGE_SIZE}
+            rowKey={({ path, what }) => path + what}
+            columns={[
+              { header: "Path", cell: ({ path }) => <code>{path}</code> },
+              { header: "What", cell: ({ what }) => what },
+              EXPIRES,
+              { header: "Remedy", cell: ({ remedy }) => remedy },
+            ]}
+          />
+        </Card>
+      )}
       <CoverageGaps coverage={{ ...preview.audit, nodes: [] }} />
       <Accesses
         title="Static secrets that they read"

@@ -21,7 +21,14 @@ export const KINDS = {
 
 export type Alias = { id: string; name: string; mount_path: string; mount_type: string };
 
-export type Summary = { id: string; name: string; readable_name?: string; aliases?: Alias[]; alias?: Alias };
+export type Summary = {
+  id: string;
+  name: string;
+  readable_name?: string;
+  removed?: boolean;
+  aliases?: Alias[];
+  alias?: Alias;
+};
 
 /** An entity or a group. */
 export type Principal = JsonObject &

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import {
+  Alert,
   Allowed,
   Async,
   Badge,
@@ -23,7 +24,7 @@ interface PendingRequest {
   approved: boolean;
   request_path: string;
   request_operation: string;
-  request_entity: { id: string; name: string };
+  request_entity: { id: string; removed?: boolean; name: string };
   request_node: string;
   authorizations: { entity_id: string; entity_name: string }[];
   creation_time?: string;
@@ -116,6 +117,7 @@ function RequestCard({
   ));
   return (
     <Card title={`${requester.name} wants to ${operation} ${path}`} actions={action}>
+      {requester.removed && <Alert tone="warning">This person has been removed, so the request cannot run.</Alert>}
       <Details
         items={[
           ["Approvals", factors],

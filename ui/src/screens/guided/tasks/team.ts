@@ -44,6 +44,8 @@ function entityStep(user: string, number: number, method: Mount): Step {
       needs: [...byAlias.needs, ...byName.needs],
       async find() {
         const entity = await byAlias.find();
+        if (entity?.removed)
+          throw new Error(`${user} has been removed. Leave them out, or restore them under Identity.`);
         return entity ? { id: String(entity.id) } : byName.find();
       },
     },
