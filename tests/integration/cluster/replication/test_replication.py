@@ -110,7 +110,7 @@ def test_performance_secondary_uses_own_tokens_and_forwards_writes(
             try:
                 return here.logical.read("hidden/data/x").data is None
             except errors.FailedPrecondition as error:
-                return error.details == errors.MOUNT_GONE
+                return errors.MOUNT_GONE.items() <= error.details.items()
 
         eventually(gone, "what is filtered out is gone, but does not look deleted")
         there.logical.write("sys/mounts/empty", {"type": "kv"})

@@ -88,7 +88,7 @@ def check_service(primary: Running, rome: Running, app_token: str, stages: list[
         for cluster, private in ((primary, "payments"), (rome, "own")):
             for path in (*shared, f"{private}/data/{name}"):
                 assert read(cluster, path)["data"] == {"stage": name}
-    with rome.client() as client, pytest.raises(errors.NotFound):
+    with rome.client() as client, pytest.raises((errors.NotFound, errors.FailedPrecondition)):  # by its release
         client.logical.read(f"payments/data/{stage}")
     with pytest.raises(errors.FailedPrecondition):
         write(rome, "payments/data/from-rome", data=data)

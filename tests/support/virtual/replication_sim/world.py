@@ -19,6 +19,7 @@ from support.virtual.replication_sim.network import LATENCY_S_MAX, Network
 
 from holdfast.core.request import RequestId, Response
 from holdfast.proto.errors import (
+    MOUNT_GONE,
     Fatal,
     HoldfastError,
     NotFound,
@@ -240,8 +241,10 @@ class World(BaseWorld):
         """Return a secret's value. Raises Unavailable."""
         try:
             response = await self.admin(cluster, "read", api_path(secret))
-        except NotFound:
-            return None
+        except HoldfastError as error:
+            if is_absent(error):
+                return None
+            raise
         return None if response.data is None else response.data["data"]["value"]
 
     async def read_all(self, cluster: Cluster, secrets: Iterable[str]) -> dict[str, Value]:
@@ -256,6 +259,11 @@ class World(BaseWorld):
             self.trace.violations.append(
                 f"fencing: {name} changed the database after the promotion of {history.fenced_by} had returned"
             )
+
+
+def is_absent(error: HoldfastError) -> bool:
+    """Return whether a read found no secret, perhaps because a paths filter excludes it."""
+    return isinstance(error, NotFound) or error.details == MOUNT_GONE
 
 
 def describe(error: HoldfastError) -> str:

@@ -263,7 +263,7 @@ async def test_creating_and_removing_mounts_and_namespaces_starts_no_copy() -> N
 async def read_outcome(served: ServedCluster, path: str) -> str:
     try:
         await served.ask("read", path)
-    except (NotFound, Unavailable) as error:
+    except (FailedPrecondition, NotFound, Unavailable) as error:
         return type(error).__name__
     return "found"
 
@@ -288,8 +288,12 @@ async def test_a_change_of_the_filter_interrupts_only_the_mounts_that_it_adds_or
             assert await both.received() == set(MOUNTS) - missing
         assert not reading.done()
         reading.cancel()
-        interrupted = {"found", "Unavailable", "NotFound"}
-        assert outcomes == {"x-kv": {"found"}, "kv": interrupted, "a/b/kv": interrupted}
+        interrupted = {"found", "Unavailable"}
+        assert outcomes == {
+            "x-kv": {"found"},
+            "kv": interrupted | {"NotFound"},  # unlike a node, this rig does not ask the primary about the mount
+            "a/b/kv": interrupted | {"FailedPrecondition"},
+        }
         shared = [list(one.cluster.raft.state.stored_after(b"s")) for one in (london, rome)]
         assert shared[0] == shared[1]
 

@@ -17,7 +17,7 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.tokens.store import Cleanup
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.restore.erasures import may_be_erased
-from holdfast.proto.errors import NotFound, Unauthenticated
+from holdfast.proto.errors import FailedPrecondition, NotFound, Unauthenticated
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.transaction import Transaction
 
@@ -223,9 +223,9 @@ async def test_filtered_mounts_and_namespaces_are_found_and_restored() -> None:
     await sites.promote(without=tuple(hidden))
     assert sites.gaps.paths == ("payments/", "team/")
     assert "payments/, team/" in sites.gaps.warning()
-    with pytest.raises(NotFound, match="filter excluded it"):  # not Corruption, which stops the node
+    with pytest.raises(FailedPrecondition, match="filter excluded it"):  # not Corruption, which stops the node
         await get(paris, "team/kv/x")
-    with pytest.raises(NotFound, match="filter excluded it"):
+    with pytest.raises(FailedPrecondition, match="filter excluded it"):
         await paris.ask("read", "sys/internal/ui/mounts/team/kv/x")
 
     assert not (await sites.unsent.apply()).skipped

@@ -9,7 +9,7 @@ from holdfast.core.background import garbage_collection, housekeeping
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces
-from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.keys import KeyClass
 from holdfast.storage.transaction import Transaction
 
@@ -74,7 +74,7 @@ async def test_remount_preserves_data() -> None:
     await node.ask("update", "secret/data/x", {"data": {"a": 1}})
     await node.ask("update", "sys/remount", {"from": "secret", "to": "moved/here"})
     assert (await node.ask("read", "moved/here/data/x"))["data"] == {"a": 1}
-    with pytest.raises(NotFound):
+    with pytest.raises(FailedPrecondition, match="was moved"):
         await node.ask("read", "secret/data/x")
     for data in ({"from": "nowhere", "to": "x"}, {"from": "moved/here", "to": "sys/x"}, {"from": "moved/here"}):
         with pytest.raises((NotFound, InvalidArgument)):
