@@ -44,6 +44,8 @@ GATED: dict[str, str] = {
     "core.tokens.users:User": "only in LeaseEntry.user",
     "core.plugin.requester:Requester.ceilings": "copied from a token",
     "core.plugin.requester:Requester.login_alias": "copied from a token",
+    "core.mounts.table:Mount.vacated_paths": "sys/mounts.py compares the level",
+    "core.mounts.table:Mount.was_unversioned": "sys/mounts.py compares the level",
     "core.tokens.batch:_FullPayload": "encoded only for a token with one of the optional fields",
     "core.tokens.batch:_OptionalFields": "each is a gated field of TokenEntry",
     "core.token_origins:Ceiling": "only in TokenEntry.ceilings",
