@@ -72,8 +72,9 @@ _MERGE: Mapping[str, Field] = {
 
 def entity_paths() -> Sequence[PathSpec]:
     """Return the paths below `identity/entity`."""
+    write = OperationSpec(_write, "Create or update an entity.", {**_NAME, **_ID, **_FIELDS}, stored=_read_restrictions)
     return (
-        _update_path("entity", _write, "Create or update an entity.", {**_NAME, **_ID, **_FIELDS}, null_clears=True),
+        PathSpec("entity", {Operation.UPDATE: write}, write.help, null_clears=True),
         _update_path(
             "persona",
             _write,
@@ -163,16 +164,27 @@ async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, 
     }
 
 
+async def _find_written(ctx: HandlerContext, entities: Directory) -> Entity | None:
+    """Return the entity that a write names in its path or its parameters."""
+    requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
+    if requested_id and "name" not in ctx.fields:
+        # Do not follow merged IDs: that would bypass policy rules on the surviving entity's ID.
+        return await entities.entity(requested_id)
+    entity = await entities.entity_named(ctx.fields.get("name") or ctx.data.get("name", ""), any_case=ctx.like_vault)
+    fields.check_same_id(entity, requested_id)
+    return entity
+
+
+async def _read_restrictions(ctx: HandlerContext, view: StorageView) -> Response:
+    entity = await _find_written(ctx, directory(view))
+    return Response(data=entity and {"policies": entity.policies, "disabled": entity.disabled})
+
+
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
     requested_name = ctx.fields.get("name") or ctx.data.get("name", "")
     requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
-    # Do not follow merged IDs: that would bypass policy rules on the surviving entity's ID.
-    if requested_id and "name" not in ctx.fields:
-        before = await entities.entity(requested_id)
-    else:
-        before = await entities.entity_named(requested_name, any_case=ctx.like_vault)
-        fields.check_same_id(before, requested_id)
+    before = await _find_written(ctx, entities)
     if before is None and requested_id:
         raise NotFound(
             "no entity has this id; if the entity was merged, read identity/entity/id/<id> to get its new ID"

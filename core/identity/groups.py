@@ -67,7 +67,11 @@ def group_paths() -> Sequence[PathSpec]:
     return (
         PathSpec(
             "group",
-            {Operation.UPDATE: OperationSpec(_write, "Create or update a group.", {**_NAME, **_ID, **_FIELDS})},
+            {
+                Operation.UPDATE: OperationSpec(
+                    _write, "Create or update a group.", {**_NAME, **_ID, **_FIELDS}, stored=_read_restrictions
+                )
+            },
             "Identity groups.",
             null_clears=True,
         ),
@@ -160,15 +164,26 @@ async def to_response(ctx: HandlerContext, group: Group, groups: Directory, tabl
     )
 
 
+async def _find_written(ctx: HandlerContext, groups: Directory) -> Group | None:
+    """Return the group that a write names in its path or its parameters."""
+    requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
+    if requested_id and "name" not in ctx.fields:
+        return await groups.group(requested_id)
+    group = await groups.group_named(ctx.fields.get("name") or ctx.data.get("name", ""), any_case=ctx.like_vault)
+    fields.check_same_id(group, requested_id)
+    return group
+
+
+async def _read_restrictions(ctx: HandlerContext, view: StorageView) -> Response:
+    group = await _find_written(ctx, directory(view))
+    return Response(data=group and {"policies": group.policies})
+
+
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     requested_name = ctx.fields.get("name") or ctx.data.get("name", "")
     requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
-    if requested_id and "name" not in ctx.fields:
-        before = await groups.group(requested_id)
-    else:
-        before = await groups.group_named(requested_name, any_case=ctx.like_vault)
-        fields.check_same_id(before, requested_id)
+    before = await _find_written(ctx, groups)
     if before is None and requested_id:
         raise NotFound("no group has this id: omit id to create a group")
     type_ = _type(ctx.data, before)

@@ -6,6 +6,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
+from support.node.leader_and_follower import Pair
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.jwt import JwtMethod
@@ -15,6 +17,7 @@ from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 
 SSH = {"key_type": "ca", "allow_user_certificates": True}
 PUBLIC_KEY = Ed25519PrivateKey.generate().public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
@@ -98,19 +101,28 @@ async def test_a_writer_needs_no_read_capability() -> None:
         ("ssh/roles/r", SSH, "max_ttl", 60),
         ("pki/roles/r", {}, "key_usage", ["CertSign"]),
         ("identity/entity/name/ada", {}, "disabled", True),
+        ("identity/entity", {"name": "ada"}, "policies", ["no-payroll"]),
+        ("identity/group", {"name": "temps"}, "policies", ["no-payroll"]),
+        ("transit/keys/k/config", {}, "auto_rotate_period", 86_400),
     ],
 )
 async def test_null_is_rejected_once_a_restriction_is_stored(
     path: str, base: dict[str, Any], name: str, value: Any, vault_api: bool
 ) -> None:
     node = await start()
-    await write(node, "auth/userpass/users/ada", {"password": "long-password"})
     await write(node, "transit/keys/k", {})
     for sent in (None, None, value):  # Go clients send null for whatever is unset
         await write(node, path, base | {name: sent}, vault_api=vault_api)
     for _ in range(2):  # the first attempt has cleared nothing
         with pytest.raises(InvalidArgument, match=f"{name} must not be null"):
             await write(node, path, base | {name: None}, vault_api=vault_api)
+
+
+async def test_null_is_rejected_on_the_path_of_a_users_policies() -> None:
+    node = await start()
+    await write(node, "auth/userpass/users/ada", {"password": "long-password", "token_policies": "no-payroll"})
+    with pytest.raises(InvalidArgument, match="token_policies must not be null"):
+        await write(node, "auth/userpass/users/ada/policies", {"token_policies": None}, vault_api=True)
 
 
 @pytest.mark.parametrize("name", ["allowed_policies", "disallowed_policies", "disallowed_policies_glob"])
@@ -121,3 +133,13 @@ async def test_spaces_do_not_separate_policies(name: str) -> None:
     await write(node, "auth/token/roles/r", {name: ["payroll admin"]})
     await write(node, "sys/policies/acl/payroll admin", {"policy": "# empty"})
     await write(node, "auth/token/roles/r", {name: "web, Payroll Admin"})
+
+
+async def test_a_follower_forwards_the_request_to_keep_restrictions_only_to_a_leader_that_knows_it() -> None:
+    pair = await Pair(engines=[SshEngine()]).start()
+    await pair.leader.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+    await write(pair.leader, "ssh/roles/r", SSH | {"max_ttl": "1h"})
+    with pytest.raises(FailedPrecondition, match="max_ttl"):
+        await write(pair.follower, "ssh/roles/r", SSH, keeps_restrictions=True)
+    await set_level(pair.leader, FeatureLevel.V0_9)
+    assert "max_ttl" in (await write(pair.follower, "ssh/roles/r", SSH, keeps_restrictions=True)).warnings[-1]
