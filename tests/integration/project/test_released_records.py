@@ -26,6 +26,7 @@ GATED: dict[str, str] = {
     "core.identity.records:Entity.lapsed_groups": "`with_reported_groups` checks the level",
     "core.identity.records:Group.alias_generation": "`with_alias` checks the level",
     "engines.pki.records:CrlSettings.has_unlimited_staleness": "lifts a limit that `find_limit_s` sets only then",
+    "engines.pki.role:Role.allows_loopback_ips": "a node that ignores or drops it certifies fewer addresses",
     "engines.pki.revocation.freshness:Heartbeat.has_default_limit": "`find_limit_s` checks the level",
     "core.identity.deleted_entities:DeletedEntity": "delete_entity compares the level",
     "core.identity.records:Entity.removed": "set only with a RemovedPerson",
