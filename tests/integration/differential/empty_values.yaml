@@ -123,9 +123,6 @@ accepted:
   - reason: An empty list means no extension, and an omitted one the default. A blank list is rejected.
     parameters: ["pki/managed/* key_usage", "pki/managed/* purposes"]
     values: ['""', "[]", "{}"]
-  - reason: null in a patch keeps the stored setting, so it lifts nothing. Vault clears the list.
-    parameters: ["pki/issuer/{issuer} usage"]
-    values: ["null"]
   - reason: No tidy operation starts, so its status has no safety buffer.
     parameters: [pki/tidy tidy_cert_store]
 
