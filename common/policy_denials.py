@@ -31,8 +31,8 @@ def read_denial(pattern: str) -> str:
     return _STARS.sub("*", "/".join(segments).replace(UNRESOLVED, "*"))
 
 
-def is_exception(grant: str, denial: str, path: str) -> bool:
-    """Return whether a grant's paths are a strict subset of a denial's. Both patterns match `path`.
+def is_exception(grant: str, denial: str, path: str = "") -> bool:
+    """Return whether a grant's paths are a strict subset of a denial's. path: one that both match.
 
     The list of `a/b/` is also matched by a pattern for `a/b`, which then counts as if it ended in "/".
     """

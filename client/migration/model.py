@@ -167,7 +167,7 @@ class Inventory:
     excludes: Callable[[str], bool] = lambda _: False
     whole: bool = False
     has_strict_rules: bool = False
-    """The source's policies have the rules of `strict_rules` for lists and templates, as OpenBao's do."""
+    """The source's policies have the rules of `strict_rules` for lists, as OpenBao's do."""
 
     @contextmanager
     def record_denial(self, name: str, guards: Sequence[str] = ()) -> Iterator[None]:

@@ -138,7 +138,7 @@ def _report_policy_rules(inventory: Inventory, mode: Mapping[str, Any]) -> None:
         state, effect, wanted = ("off", "more", "true") if inventory.has_strict_rules else ("on", "less", "false")
         inventory.leave_out(
             path,
-            f"strict_rules is {state}, so in Vault mode lists and templates can grant {effect} than in the source: run"
+            f"strict_rules is {state}, so in Vault mode lists can grant {effect} than in the source: run"
             f" `holdfast write {path} enabled=true strict_rules={wanted}`",
         )
 

@@ -18,6 +18,7 @@ from holdfast.client.migration.vault_identity import IdentityReader
 from holdfast.client.migration.vault_objects import read_collection, to_document
 from holdfast.client.migration.verification.stores import VaultStore
 from holdfast.common.default_policy import DEFAULT_TEXT
+from holdfast.common.policy_outline import ALLOW_SLASHES
 from holdfast.proto.errors import NotFound
 
 _POLICY_FIELDS = ("policies", "token_policies", "allowed_policies", "allowed_policies_glob")
@@ -65,7 +66,9 @@ def _add_policies(api: VaultStore, namespace: str, ids: Container[str], inventor
     for name in names:
         if name == "root":
             continue
-        text = api.require(f"{base}/{name}").get("policy", "")
+        stored = api.require(f"{base}/{name}")
+        text = stored.get("policy", "")
+        data = {"policy": text} | ({ALLOW_SLASHES: True} if stored.get(ALLOW_SLASHES) else {})
         default = name == "default"
         # The secrets keep their old paths, so a rule that denies or limits access to them would no longer match.
         unsupported = (
@@ -77,8 +80,8 @@ def _add_policies(api: VaultStore, namespace: str, ids: Container[str], inventor
                 "policy",
                 f"{namespace}{name}",
                 f"{base}/{name}",
-                {"policy": text},
-                ("policy",),
+                data,
+                tuple(data),
                 initial={"policy": DEFAULT_TEXT} if default else None,
                 references=find_ids(text, ids),
                 guards=(namespace,) if default else _guarded_by(name, namespace, holders),

@@ -41,7 +41,7 @@ _SHA256 = re.compile(r"[0-9a-f]{64}")
 _DIGEST = {"digest": Text("SHA-256 digest of the snapshot, in lowercase hexadecimal.", required=True)}
 _BEGIN = {
     **_DIGEST,
-    "strict_rules": Boolean("Keep the stricter rules for lists and templates, because the source is OpenBao."),
+    "strict_rules": Boolean("Let the most specific rule grant a list, because the source is OpenBao."),
 }
 _FINISH = {
     **_DIGEST,

@@ -15,13 +15,11 @@ def _by_id(verb: str) -> Effect:
 
     On the path without an ID, the handler makes the check.
     """
-    return Effect(
-        f"lease.{verb}", f"update {verb}/{{lease...}}", (Via(f"update {verb}", Check.NOT_EXCLUDED, in_handler=True),)
-    )
+    return Effect(f"lease.{verb}", f"update {verb}/{{lease...}}", (Via(f"update {verb}", in_handler=True),))
 
 
 def _legacy_by_id(verb: str) -> Effect:
-    routes = (Via("update {lease...}"), Via("update ", Check.NOT_EXCLUDED, in_handler=True))
+    routes = (Via("update {lease...}"), Via("update ", in_handler=True))
     return Effect(f"lease.{verb}", f"update /sys/leases/{verb}/{{lease...}}", routes)
 
 

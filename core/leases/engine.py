@@ -475,9 +475,10 @@ async def _find(ctx: HandlerContext, txn: Transaction) -> LeaseEntry | None:
     if lease_id is None or in_path not in ("", lease_id):
         await resolution.reject_misspelled(ctx, txn, text)
         return None
+    parameters = {"increment": increment} if (increment := ctx.data.get("increment")) else {}
     for declared in ctx.effects:
         if declared.via.in_handler:
-            await ctx.authorize(declared.effect, {"lease": lease_id})
+            await ctx.authorize(declared.effect, {"lease": lease_id}, parameters=parameters)
     return await store.load(txn.view(LEASES_PREFIX), ctx.scope.path + lease_id)
 
 

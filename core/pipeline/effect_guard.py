@@ -92,7 +92,8 @@ class EffectGuard:
         access = access_request(request, own_path, request.operation, self.runtime.now())
         access = msgspec.structs.replace(access, data={})
         is_checked = False
-        for one in evaluator.split(is_caseless=route.path_spec.caseless):
+        is_caseless = route.path_spec.caseless or evaluator.is_caseless(evaluator.match(path, effect.operation))
+        for one in evaluator.split(is_caseless=is_caseless):
             own = await one.decide(access)
             by_wildcard = matched_by_wildcard(route, own, evaluator.prefix) is not None
             if by_wildcard and effect.check is Check.NAMED:

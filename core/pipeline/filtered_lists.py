@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.policy_outline import LIST_FILTER_KEY
 from holdfast.core.mounts.router import Route
 from holdfast.core.plugin import HandlerContext, OperationSpec, Response, StorageView
 from holdfast.core.plugin.fields import INTEGER_MAX, Integer
 from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.core.plugin.names import PAGING, Limit, Page, select_page
-from holdfast.core.policy.list_filter import LIST_FILTER_KEY
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 _KEY_FIELDS = ("keys", "policies")

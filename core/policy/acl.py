@@ -290,13 +290,13 @@ class Acl:
 
     def depends_on_subject(self, access: AccessRequest) -> bool:
         """Return whether a templated rule might decide an access, or that to a sibling path, for any subject."""
+        paths = [access.path, *filter(None, (access.data_path,))]
+        prefixes: Sequence[str] = self._template_prefixes
         if access.caseless_depth:
-            return bool(self._templated)
-        for path in filter(None, (access.path, access.data_path)):
-            folder = path[: path.rfind("/", 0, -1) + 1]
-            if any(folder.startswith(prefix) or prefix.startswith(folder) for prefix in self._template_prefixes):
-                return True
-        return False
+            paths = [path.lower() for path in paths]
+            prefixes = [prefix.lower() for prefix in prefixes]
+        folders = (path[: path.rfind("/", 0, -1) + 1] for path in paths)
+        return any(folder.startswith(prefix) or prefix.startswith(folder) for folder in folders for prefix in prefixes)
 
     def fill(self, subject: Subject | None, *, outside: str = "") -> Filled:
         """Render the templated patterns for a subject. The result is empty if there are none.

@@ -20,7 +20,8 @@ from datetime import datetime, timedelta
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from holdfast.common.hcl import Body, Value, reject
+from holdfast.common.hcl import Value, reject
+from holdfast.common.policy_outline import body_of
 from holdfast.core.plugin import Duration
 from holdfast.core.plugin.forms import contained
 from holdfast.proto.errors import InvalidArgument
@@ -210,7 +211,7 @@ def _control_group(value: Value | None, capabilities: frozenset[str]) -> tuple[t
         return (), APPROVAL_S
     factors: list[Factor] = []
     waits_s = APPROVAL_S
-    for item in _body(value).items:
+    for item in body_of(value).items:
         if item.key in ("ttl", "max_ttl") and not item.labels:
             try:
                 waits_s = int(_DURATION.read(item.value.value, item.key))
@@ -221,7 +222,7 @@ def _control_group(value: Value | None, capabilities: frozenset[str]) -> tuple[t
         elif item.key == "factor" and item.labels:
             factors.append(_factor(item.labels[0], item.value, capabilities))
         elif item.key == "factor":  # JSON
-            factors += [_factor(element.key, element.value, capabilities) for element in _body(item.value).items]
+            factors += [_factor(element.key, element.value, capabilities) for element in body_of(item.value).items]
         else:
             reject(item.at, 'a control_group accepts only ttl and factor "name" { ... }')
     if not factors:
@@ -232,13 +233,13 @@ def _control_group(value: Value | None, capabilities: frozenset[str]) -> tuple[t
 def _factor(name: str, value: Value, capabilities: frozenset[str]) -> Factor:
     groups: set[str] = set()
     approvals, operations = 0, frozenset[str]()
-    for item in _body(value).items:
+    for item in body_of(value).items:
         if item.key == "controlled_capabilities":
             operations = frozenset(_text(element) for element in _texts(item.value, item.key))
             if not operations <= capabilities:
                 reject(item.at, "controlled_capabilities must be among the rule's capabilities")
         elif item.key == "identity":
-            for element in _body(item.value).items:
+            for element in body_of(item.value).items:
                 if element.key in ("group_names", "group_ids"):
                     groups |= {_text(text) for text in _texts(element.value, element.key)}
                 elif element.key == "approvals" and type(element.value.value) is int and 0 < element.value.value <= 100:
@@ -250,9 +251,3 @@ def _factor(name: str, value: Value, capabilities: frozenset[str]) -> Factor:
     if not groups or not approvals:
         reject(value.at, "a factor needs an identity with groups and approvals")
     return Factor(name, frozenset(groups), approvals, operations)
-
-
-def _body(value: Value) -> Body:
-    if not isinstance(value.value, Body):
-        reject(value.at, 'expected "{"')
-    return value.value

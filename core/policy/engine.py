@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.common.kv_paths import KvPath
+from holdfast.common.policy_outline import ALLOW_SLASHES
 from holdfast.core import tokens
 from holdfast.core.identity import with_identity
 from holdfast.core.identity.context import alias_mounts
@@ -95,8 +96,6 @@ _TOKEN: dict[str, Field] = {
     "token": TokenName("Token whose capabilities are checked.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
 }
 
-_ALLOW_SLASHES = "allow_slashes_in_identity_templates"
-
 _TEXT: dict[str, Field] = {
     "policy": Text(
         "Policy document in HCL or JSON, optionally base64-encoded.",
@@ -104,7 +103,7 @@ _TEXT: dict[str, Field] = {
         value_format=Format.MULTILINE,
     ),
     "rules": Text("Deprecated name for policy.", bytes_max=2 * TEXT_BYTES_MAX, deprecated="policy"),
-    _ALLOW_SLASHES: Boolean(
+    ALLOW_SLASHES: Boolean(
         'Whether a value in one of the policy\'s identity templates may contain "/". Unchanged if omitted.',
         default=None,
     ),
@@ -186,7 +185,7 @@ class _Policies:
         async for rule in paced(rules):
             if error := next(find_errors(rule, accessors, kv_paths[rule.pattern], kv_paths), None):
                 raise InvalidArgument(error, field="policy")
-        if (has_slashes := ctx.data[_ALLOW_SLASHES]) is None:  # Terraform's provider cannot send the parameter
+        if (has_slashes := ctx.data[ALLOW_SLASHES]) is None:  # Terraform's provider cannot send the parameter
             has_slashes = await allows_slashes(view, name, await _stored_text(view, name) or "")
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
         await store_allows_slashes(view, name, text, is_allowed=has_slashes)
@@ -262,7 +261,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     text = "" if name == ROOT_POLICY else await _stored_text(view, name)
     if text is None:
         raise NotFound("no such policy: see sys/policies/acl")
-    slashes = {_ALLOW_SLASHES: True} if await allows_slashes(view, name, text) else {}
+    slashes = {ALLOW_SLASHES: True} if await allows_slashes(view, name, text) else {}
     return Response(data={"name": name, "policy": text, "rules": text} | slashes)
 
 
@@ -301,8 +300,8 @@ class _CapabilityQueries:
             ),
             "path": Texts("Deprecated name for paths.", count_max=_PATHS_MAX, if_empty=IfEmpty.NOTHING),
             "sources": Boolean(
-                "Include the source of each policy (the token, the entity or a group), and the capabilities that a rule"
-                " on another path withholds.",
+                "Include the source of each policy (the token, the entity or a group), and the capabilities that"
+                " another rule withholds.",
                 default=False,
             ),
         }
@@ -394,6 +393,8 @@ class _CapabilityQueries:
             data["capabilities"] = result[paths[0]]  # as Vault does for a single path
         if ctx.data["sources"]:
             data["policy_sources"] = _sources(token)
+            if holder.rejection:
+                data["entity_disabled"] = True
             if withheld:
                 data["withheld_capabilities"] = withheld
         warnings = () if within.keys() == result.keys() else (_OUTSIDE.format(ctx.scope.path),)
@@ -416,7 +417,7 @@ class _CapabilityQueries:
         client = f"[{address}]:0" if ":" in address else f"{address}:0"
         networks = ", ".join(token.entry.bound_cidrs)
         if networks and not address:
-            notes.append(f"the token works only from {networks}: give the client's address to check that")
+            notes.append(f"the token works only from {networks}: send remote_address to check a client's address")
         summary: dict[str, Any] = {"path": path, "operation": str(requested)}
         if notes:
             summary["notes"] = notes

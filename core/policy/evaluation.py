@@ -48,6 +48,10 @@ type Decider = Callable[[AccessRequest], Awaitable[Decision]]
 
 _OTHER_WRITE = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CREATE}
 
+_IDENTITY_NAMES = (("entity", "name"), ("group", "name"))
+_HEADER_MOUNTS = ("sys/config/ui/headers/", "sys/config/auditing/request-headers/")
+"""These names ignore letter case too. Unlike a `caseless` path, they never need a second grant in lower case."""
+
 _POLICIES_IGNORED = "policies do not apply to this path: it requires no token, or allows every token"
 _NEEDS_NO_GRANT = (
     "this path needs no grant of its own: each read and write that it makes for the caller is authorized instead, so"
@@ -142,7 +146,7 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
     """The path from the policies' namespace to the request's."""
     vault_mode: bool
     ignores_case: bool = False
-    """On a `caseless` route, the path and the patterns are compared in lower case."""
+    """On a route that `is_caseless`, the path and the patterns are compared in lower case."""
 
     def split(self, *, is_caseless: bool = False) -> Iterator[Evaluator]:
         """Yield the evaluations that a request must pass, each with one decider. is_caseless: its route is."""
@@ -152,10 +156,18 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             if is_caseless and not self.ignores_case:
                 yield msgspec.structs.replace(single, ignores_case=True)
 
+    def is_caseless(self, found: MatchedPath | None) -> bool:
+        """Return whether a route's names ignore letter case, in any API."""
+        if found is None:
+            return False
+        if found.mount_path == "identity/":
+            return self.vault_mode and tuple(found.path[:2]) in _IDENTITY_NAMES
+        return found.spec.caseless or found.mount_path in _HEADER_MOUNTS
+
     async def decide(self, access: AccessRequest) -> Decision:
         """Apply the rules on one path, without its effects. A restriction is preferred to a missing grant."""
         found = self.match(access.path, access.operation)
-        decisions = [await one.decide_route(found, access) for one in self.split(is_caseless=_is_caseless(found))]
+        decisions = [await one.decide_route(found, access) for one in self.split(is_caseless=self.is_caseless(found))]
         return min(decisions, key=lambda decision: (decision.allowed, decision.reason in NOT_GRANTED))
 
     def decide_route(self, found: MatchedPath | None, access: AccessRequest) -> Awaitable[Decision]:
@@ -166,7 +178,7 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             depth = self.prefix.count("/") + found.mount_path.count("/")
             if is_versioned_kv(found.mount) and found.path and found.path[0] in SECRET_ROUTES:
                 kv_depth = depth
-            elif self.ignores_case and found.spec.caseless:
+            elif self.ignores_case and self.is_caseless(found):
                 caseless_depth = depth
         path = self.prefix + access.path
         return decider(msgspec.structs.replace(access, path=path, kv_depth=kv_depth, caseless_depth=caseless_depth))
@@ -178,7 +190,7 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
 
         found: its route, if it has one. sent_as: the operation that selects its handler, if not the effective one.
         """
-        first, *others = self.split(is_caseless=_is_caseless(found))
+        first, *others = self.split(is_caseless=self.is_caseless(found))
         outcome = await first._evaluate(found, access, sent_as)  # noqa: SLF001
         for other in others:
             if not outcome.is_denied:
@@ -229,17 +241,14 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             outcome.decision = dataclasses.replace(outcome.decision, detail=_HANDLER_DECIDES)
         return outcome
 
-    async def list_capabilities(self, path: str) -> tuple[frozenset[Capability], set[Capability]]:
-        """Return the capabilities that a path's deciding rule grants, and those of them that no request can use."""
+    async def list_capabilities(self, path: str) -> tuple[frozenset[Capability], frozenset[Capability]]:
+        """Return the capabilities that a path's most specific rule grants, and those that no request can use."""
         access = AccessRequest(path, Operation.LIST)  # as in Vault, a rule on `a` also covers `a/`
         found = self.match(path, Operation.LIST)
-        listed = frozenset(Capability) - {Capability.DENY}
-        for one in self.split(is_caseless=_is_caseless(found)):
-            decision = await one.decide_route(found, access)
-            if decision.deciding is None or decision.reason is Reason.DENIED:
-                return frozenset(), set()
-            listed &= decision.deciding.capabilities
-        return listed, await self._find_withheld(path, listed)
+        decisions = [await one.decide_route(found, access) for one in self.split(is_caseless=self.is_caseless(found))]
+        listed = _granted(decisions[0].overruled or decisions[0])
+        usable = listed.intersection(*map(_granted, decisions))
+        return listed, (listed - usable) | await self._find_withheld(path, usable)
 
     async def _find_withheld(self, path: str, listed: frozenset[Capability]) -> set[Capability]:
         withheld = set()
@@ -337,8 +346,9 @@ async def _decide_by_capabilities(decider: Decider, granted: AccessRequest, acce
     return dataclasses.replace(decision, reason=Reason.ALLOWED)
 
 
-def _is_caseless(found: MatchedPath | None) -> bool:
-    return found is not None and found.spec.caseless
+def _granted(decision: Decision) -> frozenset[Capability]:
+    is_denied = decision.reason is Reason.DENIED
+    return frozenset() if decision.deciding is None or is_denied else decision.deciding.capabilities
 
 
 def policy_path(path: str, operation: Operation) -> str:

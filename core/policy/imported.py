@@ -4,7 +4,7 @@ Leaving out a rule that Holdfast cannot read would be unsafe, because the rule m
 Such a rule becomes a deny rule on the same pattern, which has the same priority. If even its pattern is unknown, the
 whole policy becomes `BLOCKING_TEXT`.
 
-That text overrides a token's other policies. A plain `*` deny would lose to any more specific rule.
+That text overrides a token's other policies. Every other rule would be an exception to a plain `*` deny.
 """
 
 import json
@@ -13,7 +13,9 @@ from http import HTTPStatus
 
 from holdfast.common.hcl import HclError, Item, parse
 from holdfast.common.migration.notes import ENFORCED_RULE
+from holdfast.common.policy_outline import ALLOW_SLASHES, path_blocks
 from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Boolean,
     HandlerContext,
@@ -24,9 +26,9 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.policy.rules import Rule, patterns_of, read
-from holdfast.core.policy.store import BLOCKING_TEXT, encode_policy, policy_name
-from holdfast.core.policy_names import WRAPPING_POLICY, policy_prefix
+from holdfast.core.policy.rules import Rule, read
+from holdfast.core.policy.store import BLOCKING_TEXT, encode_policy, policy_name, store_allows_slashes
+from holdfast.core.policy_names import POLICY_FOLDER, WRAPPING_POLICY
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
 
@@ -35,6 +37,7 @@ _VAULT_POLICY_BYTES_MAX = 1024 * 1024
 _FIELDS = {
     "name": Text("Name of the policy.", required=True),
     "policy": Text("Policy document, as Vault stored it.", bytes_max=_VAULT_POLICY_BYTES_MAX),
+    ALLOW_SLASHES: Boolean('Whether a value in an identity template may contain "/".', default=False),
     "block": Boolean("Unless the policy exists, store one that denies every request of its tokens.", default=False),
 }
 
@@ -43,20 +46,22 @@ def policy_import_mounts() -> Sequence[SystemMount]:
     """Return the system mount for `sys/import/policy`, which every namespace has."""
     spec = OperationSpec(_import, "Import an ACL policy.", _FIELDS, imports=True, serialize=False)
     paths = Paths("import-policy", spec.help, (PathSpec("", {Operation.UPDATE: spec}),))
-    return [SystemMount("sys/import/policy/", paths, policy_prefix)]
+    return [SystemMount("sys/import/policy/", paths, Scope.shared)]
 
 
 async def _import(ctx: HandlerContext, view: StorageView) -> Response:
     name = policy_name(ctx.data["name"])
     if name in (ROOT_POLICY, WRAPPING_POLICY):
         raise InvalidArgument(f"the policy {name} cannot be changed", field="name")
+    path = f"{POLICY_FOLDER}/{name}"
     if ctx.data["block"]:
-        if await view.get(name) is None:
-            view.put(name, encode_policy(BLOCKING_TEXT))
+        if await view.get(path) is None:
+            view.put(path, encode_policy(BLOCKING_TEXT))
         return Response()
     text, problem = await ctx.compute(make_safe, ctx.data["policy"])
     rules = await ctx.compute(read, text)
-    view.put(name, encode_policy(text))
+    view.put(path, encode_policy(text))
+    await store_allows_slashes(view, name, text, is_allowed=ctx.data[ALLOW_SLASHES])
     if problem:  # a refusal is reported as an error, but its writes are committed
         return Response(refusal=problem, status=HTTPStatus.BAD_REQUEST.value)
     return Response(warnings=tuple(_new_restrictions(rules)))
@@ -111,7 +116,7 @@ def _deny_invalid_rules(text: str) -> str | None:
 
 
 def _deny(item: Item) -> str:
-    rules = (f'path {json.dumps(pattern)} {{ capabilities = ["deny"] }}' for pattern in patterns_of(item))
+    rules = (f'path {json.dumps(pattern)} {{ capabilities = ["deny"] }}' for pattern, _, _ in path_blocks(item))
     return "\n".join(("# Denied by the import, because Holdfast cannot enforce the original rule.", *rules))
 
 

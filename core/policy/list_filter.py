@@ -9,9 +9,7 @@ from holdfast.common.gotemplate.render import Template
 from holdfast.common.gotemplate.syntax import Branch, Include, Node, Range
 from holdfast.common.gotemplate.text_functions import TEXT_FUNCTIONS
 from holdfast.common.hcl import Value, reject
-
-LIST_FILTER_KEY = "list_scan_response_keys_filter_path"
-"""OpenBao's name for the key in a rule."""
+from holdfast.common.policy_outline import LIST_FILTER_KEY
 
 _TEMPLATE_CHARS_MAX = 1024
 _SAMPLE_KEYS = "a" * 32, "b" * 32

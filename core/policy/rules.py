@@ -11,13 +11,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.common.empty_settings import is_empty_setting
-from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, reject
+from holdfast.common.hcl import Body, HclError, Lines, Value, parse, reject
+from holdfast.common.policy_outline import LEGACY_POLICIES, LIST_FILTER_KEY, OFF_IF_EMPTY, body_of, path_blocks
 from holdfast.core import identity_templates as templates
 from holdfast.core.identity_templates import Template
 from holdfast.core.plugin import Duration
 from holdfast.core.policy import conditions
 from holdfast.core.policy.conditions import Conditions
-from holdfast.core.policy.list_filter import LIST_FILTER_KEY, ListFilter, read_list_filter
+from holdfast.core.policy.list_filter import ListFilter, read_list_filter
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
 
@@ -99,32 +100,11 @@ def _rules(text: str) -> list[Rule]:
             continue
         if item.key != "path":
             reject(item.at, 'a policy consists of blocks: path "..." { ... }')
-        for pattern, at, body in _paths(item):
+        for pattern, at, body in path_blocks(item):
             rules.append(_rule(pattern, at, body, lines))
             if len(rules) > RULES_MAX:
                 reject(at, f"the policy has over {RULES_MAX} rules: split it")
     return rules
-
-
-def patterns_of(item: Item) -> list[str]:
-    """Return the patterns of a `path` block without validating its rules. Raises HclError."""
-    return [pattern for pattern, _, _ in _paths(item)]
-
-
-def _paths(item: Item) -> list[tuple[str, int, Body]]:
-    """Parse `path "x" {...}`, or the JSON forms `"path": {"x": {...}, ...}` and `"path": [{"x": {...}}, ...]`."""
-    if item.labels:
-        if len(item.labels) > 1:
-            reject(item.at, 'a rule must have exactly one path: path "..." { ... }')
-        return [(item.labels[0], item.at, _body(item.value))]
-    values = item.value.value if isinstance(item.value.value, list) else [item.value]
-    return [(inner.key, inner.at, _body(inner.value)) for value in values for inner in _body(value).items]
-
-
-def _body(value: Value) -> Body:
-    if not isinstance(value.value, Body):
-        reject(value.at, 'expected "{"')
-    return value.value
 
 
 def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
@@ -152,7 +132,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         min_wrapping_s=_duration(fields.get("min_wrapping_ttl"), "min_wrapping_ttl"),
         max_wrapping_s=_duration(fields.get("max_wrapping_ttl"), "max_wrapping_ttl"),
         event_types=_event_types(fields.get("subscribe_event_types")),
-        empty_keys=tuple(key for key in _OFF_IF_EMPTY if key in fields and is_empty_setting(fields[key].value)),
+        empty_keys=tuple(key for key in OFF_IF_EMPTY if key in fields and is_empty_setting(fields[key].value)),
         line=lines.line_and_column(at)[0],
         ignored=_IGNORED_KEYS.intersection(fields)
         | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities")))
@@ -164,9 +144,6 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
 
 
 _DURATION = Duration("A bound on the TTL of the wrapping token that a request may ask for.")
-
-_OFF_IF_EMPTY = ("min_wrapping_ttl", "max_wrapping_ttl", LIST_FILTER_KEY)
-"""The restrictions that Vault or OpenBao reads as omitted if they are empty."""
 
 _IGNORED_KEYS = frozenset(("comment",))
 _IGNORED_CAPABILITIES = frozenset(("recover", "scan"))
@@ -189,27 +166,11 @@ _RULE_KEYS = frozenset(
 )
 
 
-_LEGACY_POLICIES = {
-    "deny": (Capability.DENY,),
-    "read": (Capability.READ, Capability.LIST),
-    "write": (Capability.CREATE, Capability.READ, Capability.UPDATE, Capability.DELETE, Capability.LIST),
-    "sudo": (
-        Capability.CREATE,
-        Capability.READ,
-        Capability.UPDATE,
-        Capability.DELETE,
-        Capability.LIST,
-        Capability.SUDO,
-    ),
-}
-"""The capabilities that the legacy `policy = "..."` key grants (ParseACLPolicy in vault/policy.go)."""
-
-
 def _legacy_capabilities(value: Value) -> frozenset[Capability]:
-    capabilities = _LEGACY_POLICIES.get(_text(value))
+    capabilities = LEGACY_POLICIES.get(_text(value))
     if capabilities is None:
-        reject(value.at, f'invalid value for "policy"; the valid values are {", ".join(_LEGACY_POLICIES)}')
-    return frozenset(capabilities)
+        reject(value.at, f'invalid value for "policy"; the valid values are {", ".join(LEGACY_POLICIES)}')
+    return frozenset(map(Capability, capabilities))
 
 
 def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
@@ -251,7 +212,7 @@ def _event_types(value: Value | None) -> frozenset[str] | None:
 
 def _parameters(value: Value) -> Allowed:
     parameters: dict[str, tuple[Any, ...]] = {}
-    for item in _body(value).items:
+    for item in body_of(value).items:
         if item.labels:
             reject(item.at, "expected a parameter and the list of its values")
         name = item.key.lower()

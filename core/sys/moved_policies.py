@@ -1,11 +1,11 @@
 """Keeps a mount's move from lifting an ACL restriction. Policies name paths, as in Vault, and never change."""
 
-import re
 from collections.abc import Container, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from holdfast.common.policy_denials import UNRESOLVED, is_short_denial, read_denial
+from holdfast.common.policy_denials import is_short_denial
+from holdfast.common.policy_outline import widest_pattern
 from holdfast.common.policy_patterns import covers, intersect, overlaps, priority
 from holdfast.core.mounts.table import Mount
 from holdfast.core.namespaces.table import stored_namespaces
@@ -24,8 +24,6 @@ _POLICIES_MAX = 100_000
 
 _MANAGING_PATHS = ("", "sys/", "sys/mounts/", "sys/leases/revoke-prefix/", "sys/leases/revoke-force/")
 """What precedes a mount's path in the routes that use or manage it."""
-
-_DIRECTIVE = re.compile(r"\{\{[^}]*\}\}")
 
 
 class _Move(NamedTuple):
@@ -134,7 +132,7 @@ def _is_left(place: _Place, rule: Rule, new: Sequence[tuple[_Place, Rule]], old_
 
 def _find_places(rule: Rule, move: _Move, path: str) -> Iterable[_Place]:
     """Yield what a rule can match, for any caller, if the mount is at a path."""
-    pattern = read_denial(_DIRECTIVE.sub(UNRESOLVED, rule.pattern))
+    pattern = widest_pattern(rule.pattern)
     for before in _MANAGING_PATHS:
         mount = move.base + before + path
         if not overlaps(pattern, mount):

@@ -17,7 +17,12 @@ MUTANTS = (
     Mutant(
         "events_need_no_subscribe",
         "a token that may only list a secret receives its events",
-        Edit("core/policy/subscriptions.py", "decide_events", "Capability.SUBSCRIBE not in rule.capabilities", "False"),
+        Edit(
+            "core/policy/subscriptions.py",
+            "_require_subscribe",
+            "Capability.SUBSCRIBE not in rule.capabilities",
+            "False",
+        ),
         (f"{_UNIT}event_needs_list_subscribe_and_its_type_on_its_path",),
     ),
     Mutant(

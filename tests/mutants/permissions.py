@@ -138,8 +138,8 @@ MUTANTS = (
         Edit(
             "core/policy/store.py",
             "StoredPolicies.decision_key",
-            "(token.scope.uuid, is_root, token.policies, rendered if any(rendered) else ())",
-            "(is_root, token.policies, rendered if any(rendered) else ())",
+            "(token.scope.uuid, is_root, token.policies, rendered if any(rendered) else (), ceilings)",
+            "(is_root, token.policies, rendered if any(rendered) else (), ceilings)",
         ),
         _fleet("tokens_of_different_namespaces_share_no_decision"),
     ),

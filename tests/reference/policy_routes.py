@@ -32,6 +32,8 @@ NOTES = """\
   one. A rule on `metadata/FOLDER/` covers the folder's names in recursive lists, `ListSecrets`, Azure's lists and
   watches. As in Vault, a rule on `data/NAME` does not restrict `subkeys/NAME`, which returns keys without values:
   deny it separately.
+- KV: a denial of `data/NAME` also
+  [protects the secret](../concepts/policies.md#a-denied-secret-cannot-be-changed-or-removed) from changes.
 - Transit: JOSE's `wrap` counts as encryption, and `unwrap` as decryption.
 - PKI: a managed certificate is checked at `issue/ROLE` with the parameters `common_name`, the SANs and `ttl`. A
   rule on an issuer or key covers it by ID, by name and as `default`. `intermediate/cross-sign` counts as the type

@@ -139,7 +139,7 @@ default_lease_ttl: The TTL of tokens and leases whose request, role and mount se
 cloud_identity_namespaces: The namespaces besides the root whose mounts may use [the node's cloud identity](../concepts/namespaces.md#the-nodes-cloud-identity). Their descendants are not included.
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
 vault_mode: Whether a cluster that this node initializes has [Vault mode](vault-mode.md); it does if the setting is omitted. It does not switch an existing cluster. An explicit `true` also makes the node use [`HTTPS_PROXY`](../operations/configure.md#outbound-proxy).
-strict_rules: Whether a cluster that this node initializes keeps the stricter [rules for lists and templates](vault-mode.md); it does if the setting is omitted, unless `vault_mode` is false. It has no effect on an existing cluster.
+strict_rules: Whether a cluster that this node initializes keeps the stricter [rules for lists](vault-mode.md); it does if the setting is omitted, unless `vault_mode` is false. It has no effect on an existing cluster.
 plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
 plugin_directory: The directory of [binary plugins](../operations/plugins.md). Without it, none runs.
 plugin_user: The user that runs binary plugins, as a name or `UID:GID`. It must differ from the node's user and group.

@@ -11,7 +11,8 @@ A new cluster needs nothing from this page. Read it if your cluster was imported
 Vault mode is off.
 
 Two stored settings decide what a cluster's policies, roles and mounts permit. With Vault mode, they permit what they do
-in Vault 1.21. [`strict_rules`](#strict-rules) makes two exceptions. Apart from the [rows below](#rights), responses and
+in Vault 1.21. [`strict_rules`](#strict-rules) makes an exception for lists.
+Apart from the [rows below](#rights), responses and
 audit entries depend on neither setting, and [some differences from Vault](vault-differences.md) always remain.
 
 | cluster | Vault mode | `strict_rules` |

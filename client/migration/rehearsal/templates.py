@@ -24,6 +24,7 @@ from holdfast.common.hcl import Body, HclError, Value, parse
 from holdfast.common.migration.findings import Finding, Severity
 from holdfast.common.migration.version_table import WILDCARD_VALUES_REJECTED
 from holdfast.common.migration.versions import OPENBAO
+from holdfast.common.policy_outline import ALLOW_SLASHES
 from holdfast.proto.errors import InvalidArgument
 
 TEMPLATES = "templates"
@@ -154,7 +155,8 @@ def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, dec
         lost = describe_lost_grant(namespace.path + policy, rule.pattern)
         id_, problem = difference_id(lost), lost.reason
     fix = (
-        "If they use this policy, change their values for the template, or give them a rule without a template."
+        "If they use this policy, change their values for the template, or give them a rule without a template. If a"
+        f' value must contain "/", write the policy with {ALLOW_SLASHES}=true after the import.'
         f" Holdfast's reason: {decision.detail or 'the rule does not match'}."
     )
     return Finding(Severity.DIFFERENT, TEMPLATES, subject, problem, id_, fix, 1, (entity.label,))

@@ -9,13 +9,14 @@ _SEE_IMPORT = "If the import's report names it, correct it in Vault and import a
 _FIXES = {
     (DENIED, "no_rule"): f'Grant "{{operation}}" on the path in one of the policies {{policies}}, or restore a policy'
     f" that is missing. {_SEE_IMPORT}",
-    (DENIED, "deny"): "Rewrite {rule}. It restricts another route to the same object, or the import put it in place of"
+    (DENIED, "deny"): "Rewrite {rule}. It covers more than in Vault, or the import put it in place of"
     f" a rule that Holdfast cannot enforce. {_SEE_IMPORT}",
     (DENIED, "missing_capability"): 'Add the capability "{operation}" to {rule}.',
     (DENIED, "missing_sudo"): 'Add the capability "sudo" to {rule}.',
     (DENIED, "parameter"): "Change the parameter constraints of {rule}, or the parameters that the application sends.",
     (DENIED, "wrapping_ttl"): "Change the wrapping TTL limits of {rule}, or the TTL that the application requests.",
-    (DENIED, "template"): "Give the entity a value without wildcards for {rule}, or add a rule without a template.",
+    (DENIED, "template"): "Give the entity a value without wildcards for {rule}, or add a rule without a template."
+    ' If the value must contain "/", write the policy with allow_slashes_in_identity_templates=true.',
     (DENIED, "token"): "Give the application a token for this path.",
     (DENIED, "entity"): f"Enable the entity. The import disables an entity that it cannot represent. {_SEE_IMPORT}",
     (DENIED, "address"): "Issue a token whose bound CIDRs include the application's address.",

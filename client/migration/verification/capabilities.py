@@ -90,7 +90,7 @@ def read_capabilities(store: Store, namespace: str, accessor: str, paths: list[s
     for start in range(0, len(paths), _PATHS_PER_REQUEST):
         chunk = paths[start : start + _PATHS_PER_REQUEST]
         data = store.look_up(f"{namespace}sys/capabilities-accessor", accessor=accessor, paths=chunk, sources=True)
-        if data is None:
+        if data is None or data.get("entity_disabled"):
             return None
         # Vault reports only the path's own rule. The rehearsal finds the requests that another path's rule denies.
         withheld = data.get("withheld_capabilities", {})

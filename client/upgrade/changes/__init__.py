@@ -7,12 +7,13 @@ The function reads the previous release's responses.
 The previous release treats the objects of `common/migration/stricter/` as Vault does, so those are checks too.
 """
 
-from holdfast.client.upgrade.changes import accounts, empty_variables, side_effects, vault_forms
+from holdfast.client.upgrade.changes import accounts, administrators, empty_variables, side_effects, vault_forms
 from holdfast.client.upgrade.check import Check
 from holdfast.common.migration.stricter import DIFFERENCES
 
 CHANGES = (
     *(Check(difference.area, difference.find, difference.advice) for difference in DIFFERENCES),
+    *administrators.CHECKS,
     *side_effects.CHECKS,
     *accounts.CHECKS,
     *vault_forms.CHECKS,

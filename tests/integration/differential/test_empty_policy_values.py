@@ -13,7 +13,7 @@ from support.differential import Servers
 from support.differential.session import Server
 from support.inputs.empty_values import BLANK, EMPTY, find_locations, format_location, replaced
 
-from holdfast.core.policy.list_filter import LIST_FILTER_KEY
+from holdfast.common.policy_outline import LIST_FILTER_KEY
 from holdfast.core.policy.rules import _RULE_KEYS
 
 POLICY = "sys/policies/acl/empty-values"

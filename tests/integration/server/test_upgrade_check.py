@@ -15,11 +15,13 @@ from support.released import LAST_RELEASE, install
 from support.released.below_floor import install_old
 from support.servers.moto_server import moto_server
 from support.upgrade_examples import EXAMPLES, write_examples
+from support.upgrade_examples.policies import rule
 
 from holdfast.client.cli.operator.upgrade_check import review
 from holdfast.client.local import LocalCluster
 from holdfast.client.upgrade import survey
-from holdfast.client.upgrade.changes import CHANGES, vault_forms
+from holdfast.client.upgrade.changes import CHANGES, administrators, vault_forms
+from holdfast.client.upgrade.check import Outage
 from holdfast.client.upgrade.preconditions import PRECONDITIONS
 from holdfast.client.upgrade.report import check_upgrade
 
@@ -117,6 +119,32 @@ def test_each_subject_names_its_examples(previous: Running) -> None:
             prefix = f"{subject}/"
             assert sorted(one.removeprefix(prefix) for one in found if one.startswith(prefix)) == sorted(expected), area
             assert results[area].not_checked == []
+
+
+def test_check_fails_if_administrators_could_not_write_policies(previous: Running) -> None:
+    def find(objects: dict[str, dict[str, Any]]) -> list[str]:
+        with previous.client() as client:
+            try:
+                for path, data in objects.items():
+                    client.logical.write(path, data)
+                findings = list(administrators.CHECKS[0].find(survey.Survey(client, review, None)))
+            finally:
+                for path in objects:
+                    client.logical.delete(path)
+        assert all(isinstance(one, Outage) for one in findings)
+        return [one.text.partition(": ")[0] for one in findings]
+
+    admin, limits = "sys/policies/acl/admin", "sys/policies/acl/limits"
+    grant = rule("sys/*", "update")
+    denial = rule("+/policies/*", "deny")
+    assert find({admin: {"policy": grant + denial}}) == [admin]
+    assert find({admin: {"policy": grant + rule("sys/*/acl/*", "deny")}}) == [admin]
+    assert find({admin: {"policy": rule("sys/*", "update", 'min_wrapping_ttl = ""')}}) == [admin]
+    assert find({admin: {"policy": rule("sys/policies/acl/*", "update") + denial}}) == []
+    apart = {admin: {"policy": grant}, limits: {"policy": denial}}
+    assert find(apart) == []
+    (group,) = find(apart | {"identity/group/name/admins": {"policies": ["admin", "limits"]}})
+    assert group.startswith("identity/group/id/")
 
 
 def test_affected_objects_are_named_until_the_upgrade(previous: Running) -> None:

@@ -300,9 +300,10 @@ async def test_a_rule_on_a_lease_holds_when_the_body_names_the_lease(verb: str) 
     data = {"lease_id": lease_id}
     for path in (f"sys/leases/{verb}", f"sys/{verb}"):
         assert await is_denied(node, rule("sys/*") + rule(f"sys/leases/{verb}/{lease_id}", DENY), "update", path, data)
+        assert await is_denied(node, rule(path) + rule(f"sys/leases/{verb}/{lease_id}", DENY), "update", path, data)
         with pytest.raises(InvalidArgument, match="differs"):
             await node.ask("update", f"{path}/granted/lease", data)
-    only_the_body = rule(f"sys/leases/{verb}") + rule(f"sys/leases/{verb}/*", DENY)
+    only_the_body = rule(f"sys/leases/{verb}") + rule(f"sys/leases/{verb}/other/*", DENY)
     await node.ask("update", f"sys/leases/{verb}", data, token=await token_with(node, only_the_body))
 
 
@@ -310,9 +311,9 @@ async def test_a_rule_on_a_lease_holds_when_the_body_names_the_lease(verb: str) 
 @pytest.mark.parametrize("folder", ["sys/leases", "sys"])
 async def test_rule_that_names_a_lease_path_decides_although_a_wildcard_matches_too(verb: str, folder: str) -> None:
     node, path = await lease_node(), f"{folder}/{verb}"
-    for wildcard, restriction in itertools.product(["*", "sys/*", "sys/+/*", "unrelated"], [DENY, '["read"]']):
+    for wildcard in ("*", "sys/*", "sys/+/*", "unrelated"):
         data = {"lease_id": (await issue_lease(node)).lease_id}
-        policy = rule(wildcard) + rule(path) + rule(f"sys/leases/{verb}/*", restriction)
+        policy = rule(wildcard) + rule(path) + rule(f"sys/leases/{verb}/*", '["read"]')
         await node.ask("update", path, data, token=await token_with(node, policy))
 
 

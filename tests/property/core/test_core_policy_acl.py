@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.models import naive_policy
 
-from holdfast.common.policy_patterns import priority
+from holdfast.common.policy_patterns import covers, priority
 from holdfast.core.identity_templates import AliasFacts, GroupFacts, Subject, parse
 from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.patterns import Trie
@@ -145,6 +145,11 @@ def test_trie_lookup_equals_linear_scan(listed: list[str], path: str) -> None:
     assert (trie.exact(path) is not None) == (path in listed and not naive_policy.has_wildcard(path))
 
 
+@given(patterns(), patterns())
+def test_covering_equals_matching_every_path(outer: str, inner: str) -> None:
+    assert covers(outer, inner) == naive_policy.is_within(inner, outer)
+
+
 @given(st.lists(patterns(), max_size=6, unique=True), PATHS, st.sampled_from(["a", "b", "ab", "abcd", "+", "x"]))
 def test_folder_wide_decision_holds_for_every_child(listed: list[str], path: str, name: str) -> None:
     trie: Trie[None] = Trie()
@@ -250,11 +255,15 @@ def test_policy_templates_match_reference_model(
             ]
             for unsafe in (False, True)
         )
+        denials = [*as_vault, *(one for _, rule in named for one in naive_policy.unresolved(rule, values))]
         # The paths of the rules are requested too, not only random paths.
         literal = [rule["path"] for rule in as_vault if not naive_policy.has_wildcard(rule["path"])]
         for path, operation in [*requests, *((path, Operation.READ) for path in literal)]:
             decision = acl.decide(AccessRequest(path, operation))
-            allowed = all(naive_policy.allowed(one, path, operation.value, {}, False, None) for one in (safe, as_vault))
+            allowed = all(
+                naive_policy.allowed(one, path, operation.value, {}, False, None, denials=others)
+                for one, others in ((safe, denials), (as_vault, []))
+            )
             both_constrained = decision.deciding is not None and not decision.deciding.capabilities
             assert decision.allowed == (allowed and not (both_constrained and safe != as_vault)), decision
 

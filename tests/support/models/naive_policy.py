@@ -1,6 +1,6 @@
-"""A reference model of Vault's policy semantics, to compare with `core/policy`.
+"""A reference model of policies, to compare with `core/policy`.
 
-It is written from Vault's documentation and the behavior of vault/acl.go. Every rule is evaluated for every request,
+It is written from the manual and the behavior of vault/acl.go. Every rule is evaluated for every request,
 patterns become regular expressions, and priorities are compared pairwise.
 """
 
@@ -28,6 +28,16 @@ def filled(pattern: str, facts: Mapping[str, str], *, as_vault: bool = False) ->
         if not as_vault and (value in ("", "+") or any(one in "*/" or ord(one) < 32 for one in value)):
             return None
     return re.sub(r"\{\{(.*?)\}\}", lambda found: facts[found[1].strip()], pattern).removeprefix("/")
+
+
+def unresolved(rule: Mapping[str, Any], facts: Mapping[str, str]) -> list[dict[str, Any]]:
+    """The denial that a rule stands for if one of its entity's values is missing. It never decides a path."""
+    missing = [name for name in re.findall(r"\{\{\s*(.*?)\s*\}\}", rule["path"]) if name not in facts]
+    if "deny" not in rule["capabilities"] or not missing or any("groups" in name for name in missing):
+        return []
+    text = re.sub(r"\{\{(.*?)\}\}", lambda found: facts.get(found[1].strip()) or "\0", rule["path"])
+    segments = [re.sub("^\0+$", "+", segment).replace("\0", "*") for segment in text.split("/")]
+    return [{**rule, "path": "/".join(segments)}]
 
 
 def has_wildcard(pattern: str) -> bool:
@@ -90,6 +100,38 @@ def deciding_rules(rules: Sequence[Mapping[str, Any]], path: str, operation: str
     return [rule for rule in rules if rule["path"] == pattern]
 
 
+def denied_pattern(pattern: str) -> str:
+    """What a denial stands for. An empty segment or an inner `*` is a mistake."""
+    *folders, last = pattern.strip().split("/")
+    return "/".join([*("+" if not folder.strip("*") else folder for folder in folders), last])
+
+
+def denies(pattern: str, path: str) -> bool:
+    """Like `matches`, but an inner `*` matches any text in its segment."""
+    parts = ["[^/]*" if part == "+" else "[^/]*".join(map(re.escape, part.split("*"))) for part in pattern.split("/")]
+    return re.fullmatch("/".join(parts) + (".*" if pattern.endswith("*") else ""), path, re.DOTALL) is not None
+
+
+def is_within(grant: str, denial: str) -> bool:
+    """Whether a denial matches all paths of a grant. It suffices to try a name that no pattern has."""
+    example = "/".join("?" if part == "+" else part for part in grant.split("/"))
+    examples = [example[:-1] + end for end in ("", "?", "?/?")] if grant.endswith("*") else [example]
+    return all(denies(denial, one) for one in examples)
+
+
+def is_overruled(rules: Sequence[Mapping[str, Any]], grant: str, path: str, operation: str) -> bool:
+    """Whether a denial matches a path, and the pattern that decides it is no exception."""
+    is_folder = operation == "list" and path.endswith("/")
+    with_slash = grant if not is_folder or matches(grant, path) else f"{grant}/"
+    for denial in (denied_pattern(rule["path"]) for rule in rules if "deny" in rule["capabilities"]):
+        if denies(denial, path):
+            if with_slash == denial or not is_within(with_slash, denial):
+                return True
+        elif is_folder and denies(denial, path[:-1]) and (grant == denial or not is_within(with_slash, f"{denial}/")):
+            return True
+    return False
+
+
 def allowed(
     rules: Sequence[Mapping[str, Any]],
     path: str,
@@ -97,11 +139,18 @@ def allowed(
     data: Mapping[str, Any],
     sudo: bool,
     wrap_s: int | None,
+    *,
+    denials: Sequence[Mapping[str, Any]] | None = None,
 ) -> bool:
-    """rules: {"path", "capabilities", and optionally "allowed", "denied", "required", "min", "max"} of all policies."""
+    """rules: {"path", "capabilities", and optionally "allowed", "denied", "required", "min", "max"} of all policies.
+
+    denials: the rules whose denials can overrule the deciding rule, if not `rules`.
+    """
     same = deciding_rules(rules, path, operation)
     capabilities = {capability for rule in same for capability in rule["capabilities"]}
     if "deny" in capabilities or operation not in capabilities or (sudo and "sudo" not in capabilities):
+        return False
+    if is_overruled(rules if denials is None else denials, same[0]["path"], path, operation):
         return False
     mins = [rule["min"] for rule in same if rule.get("min")]
     maxs = [rule["max"] for rule in same if rule.get("max")]

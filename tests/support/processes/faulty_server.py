@@ -18,15 +18,10 @@ def _drop_rights(*mounts: str) -> None:
     _replace(vault_rights, "VAULT_RIGHTS", rights)
 
 
-def _reject_slashes() -> None:
-    is_safe = templates._is_safe
-    _replace(templates, "_is_safe", lambda value, slashes: is_safe(value, slashes=False))
-
-
 FAULTS = {
     "sudo": lambda: _drop_rights("sys", "auth/token"),
     "existence-check": lambda: _drop_rights("database"),
-    "template-slash": _reject_slashes,
+    "template-value": lambda: _replace(templates, "_is_safe", lambda value, slashes: "-repo" not in value),
     "renewal-policies": lambda: _replace(engine, "_VAULT_IGNORES_POLICY_CHANGES", frozenset()),
 }
 

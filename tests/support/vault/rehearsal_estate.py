@@ -82,10 +82,10 @@ def _run_ci_job(vault: RaftVault) -> None:
     vault.write("auth/jwt/role/ci", role_type="jwt", token_policies="repository", **claims)
     now = int(time.time())
     signed = jwt.encode(
-        {"sub": "job", "aud": "ci", "repository": "org/repo", "iat": now, "exp": now + 3600}, jwt.Key.load(key, "ES256")
+        {"sub": "job", "aud": "ci", "repository": "org-repo", "iat": now, "exp": now + 3600}, jwt.Key.load(key, "ES256")
     )
     token = vault.write("auth/jwt/login", role="ci", jwt=signed)["auth"]["client_token"]
-    vault.read("kv/org/repo/deploy", token=token)
+    vault.read("kv/org-repo/deploy", token=token)
     vault.call("POST", "auth/token/revoke-self", token=token)
 
 
@@ -147,7 +147,7 @@ def estate(folder: Path) -> Iterator[Estate]:
         with raft_vault() as vault, slapd.slapd(folder / "slapd") as directory:
             vault.write("sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
             vault.write("sys/mounts/kv", type="kv")
-            vault.write("kv/org/repo/deploy", password=SECRET)
+            vault.write("kv/org-repo/deploy", password=SECRET)
             vault.write("sys/policies/acl/app", policy=rule("kv/app/*", "read"))
             _use_operator_paths(vault)
             _use_database(vault, database.getsockname()[1])

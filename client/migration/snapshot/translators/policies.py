@@ -17,7 +17,7 @@ def translate(scope: Scope) -> Iterator[Step]:
     if any(records.names("sys/policy-egp/")):
         raise Unsupported("Holdfast cannot enforce Sentinel endpoint policies: replace them with ACL policies in Vault")
     if not scope.namespace.path and is_openbao(records):
-        scope.note("Vault mode", "strict_rules", "the source is OpenBao, so lists and templates keep its rules")
+        scope.note("Vault mode", "strict_rules", "the source is OpenBao, so lists keep its rules")
     records.ignore(*(f"sys/policy/{name}" for name in _BUILT_IN))
     for name in records.names("sys/policy/"):
         if name not in _BUILT_IN:
@@ -35,6 +35,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 def _translate_acl(scope: Scope, name: str) -> Step:
     try:
         fields = Fields(scope.records.json(f"sys/policy/{name}")).copy(policy="Raw")
+        fields.copy_if_set(allow_slashes_in_identity_templates="AllowSlashesInIdentityTemplates")
         # OpenBao's fields. A policy that expires must not outlive its expiration here, so that field is not ignored.
         data = fields.ignore("Version", "Templated", "Type", "DataVersion", "CASRequired", "Modified").finish()
     except Unsupported as error:

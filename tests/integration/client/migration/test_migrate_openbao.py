@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
 POLICY = """
 path "kv/*" { capabilities = ["list"] }
-path "kv/payroll/*" { capabilities = ["deny"] }
+path "kv/payroll/*" { capabilities = ["read"] }
 path "kv/{{identity.entity.metadata.team}}/*" { capabilities = ["read"] }
 """
 
@@ -48,12 +48,12 @@ def test_import_keeps_openbaos_rules_and_oidc_clients(source: tuple[Path, str, s
     with running_cluster(1) as running, contextlib.closing(Api.of_cluster(running)) as cluster:
         holdfast = Holdfast(running)
         assert "disables the authorization code flow" in holdfast(f"migrate vault-snapshot {file}", stdin=keys, code=4)
-        assert "Vault mode is on. Lists and templates keep" in holdfast("operator vault-mode status")
+        assert "Vault mode is on. The most specific rule still" in holdfast("operator vault-mode status")
         assert cluster.list("identity/oidc/client") == ["dashboard"]
         assert cluster.list("kv/eu", token=token) == ["web/"]
         for status in (403, 200):
             assert cluster.request("LIST", "kv/payroll", token=token).status_code == status
-            assert cluster.request("GET", "kv/eu/web/db", token=token).status_code == status
+            assert cluster.request("GET", "kv/eu/web/db", token=token).status_code == 403
             cluster.write("sys/config/vault-mode", enabled=True, strict_rules=False)
 
 

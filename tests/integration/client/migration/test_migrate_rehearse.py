@@ -44,7 +44,7 @@ pytestmark = pytest.mark.slow
 REPORTED = {
     "sudo": {("replay", "storage/raft/snapshot"), ("replay", "create-orphan")},
     "existence-check": {("replay", "database/roles/new")},
-    "template-slash": {("replay", "kv/org/repo/deploy"), ("templates", "policy repository")},
+    "template-value": {("replay", "kv/org-repo/deploy"), ("templates", "policy repository")},
     "renewal-policies": {("renewals", "auth/approle/ (changed)")},
 }
 """For each fault, the checks that must report it, and a text in their finding."""
@@ -123,7 +123,7 @@ def test_no_external_system_or_audit_device_is_contacted(vault: Estate, clean: R
 
 def test_no_plaintext_is_written_and_no_file_remains(vault: Estate, clean: Rehearsal) -> None:
     assert b"/journal/" in clean.written
-    assert b"org/repo" not in clean.written
+    assert b"org-repo" not in clean.written
     reports = b"".join(file.read_bytes() for file in clean.folder.iterdir())
     assert not [secret for secret in vault.secrets if secret.encode() in clean.written + reports]
     assert clean.left_behind == []

@@ -166,6 +166,11 @@ def _send_requests_with_uncertain_results(vault: RaftVault) -> None:
     vault.write("sys/policies/acl/former", policy=_rule("v1/b", ["read"]))
 
 
+def allow_slashes(cluster: Api, *, is_allowed: bool) -> None:
+    path = "sys/policies/acl/ci"
+    cluster.write(path, policy=cluster.read(path)["policy"], allow_slashes_in_identity_templates=is_allowed)
+
+
 @pytest.fixture(scope="module")
 def estate(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Estate]:
     folder = tmp_path_factory.mktemp("replay")
@@ -196,6 +201,7 @@ def estate(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Estate]:
         assert "has not imported" in holdfast("migrate replay", str(logs[0]), code=2)
         holdfast("migrate vault-snapshot", str(snapshot), stdin=keys)
         with contextlib.closing(Api.of_cluster(running)) as cluster, running.client() as client:
+            allow_slashes(cluster, is_allowed=True)
             yield Estate(holdfast, cluster, client, logs, statuses)
 
 
@@ -235,6 +241,14 @@ def test_tokens_are_matched_in_the_log_of_each_device(estate: Estate) -> None:
     assert [one["key"] for one in first["findings"]] == [one["key"] for one in second["findings"]]
 
 
+def test_slash_in_a_templates_value_is_found(estate: Estate) -> None:
+    allow_slashes(estate.cluster, is_allowed=False)
+    try:
+        assert _differences(estate.replay(code=4)) == {("denied", "jwt ci", "template")}
+    finally:
+        allow_slashes(estate.cluster, is_allowed=True)
+
+
 def test_differences_outside_vault_mode_are_found(estate: Estate) -> None:
     estate.cluster.write("sys/config/vault-mode", enabled=False)
     try:
@@ -245,7 +259,6 @@ def test_differences_outside_vault_mode_are_found(estate: Estate) -> None:
         ("denied", "token-monitor", "missing_sudo"),
         ("denied", "token-backup", "missing_sudo"),
         ("allowed", "token-editor", "create"),
-        ("denied", "jwt ci", "template"),
         ("denied", "approle daemon", "renewal"),
     }
 

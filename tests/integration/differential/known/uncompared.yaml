@@ -9,6 +9,65 @@
     A snapshot has Vault's archive format but Holdfast's state, so `vault operator raft snapshot inspect` cannot read it.
     Every `holdfast` command that takes a snapshot can.
   reason: "Security: Vault's format stores the names of secrets in plaintext, and Holdfast encrypts them."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    A [denial](../concepts/policies.md#denials) overrules each grant that does not lie within it, so `deny` on `secret/data/+/prod/*` beats
+    `read` on `secret/data/shop/*`. Vault applies only the rule whose first wildcard comes later.
+  reason: "Security: the denial would silently deny nothing."
+- requests: ["LIST *"]
+  fields: []
+  difference: >
+    `deny` on `a/b/*` also denies the list of `a/b/`, although `a/*` grants `list`.
+  reason: "Security: the names in a denied folder can be sensitive."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    A denial of a secret's `data/` path [also stops changes](../concepts/policies.md#a-denied-secret-cannot-be-changed-or-removed) at its other
+    routes, unless their grant is at least as specific.
+  reason: "Security: a token could destroy a secret that it is denied."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    In a KV version 2 mount, a [denial without a route](../concepts/policies.md#a-denial-without-data), such as `secret/shop/*`, covers those secrets.
+  reason: "Security: commands show that path, and Vault's denial of it denies nothing."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    An imported denial with an inner `*`, an empty segment or white space [matches what it stands for](../concepts/policies.md#restrictions-that-cannot-take-effect).
+    So does a denial whose entity template has no value. An imported rule with an empty wrapping limit allows nothing.
+  reason: "Security: Vault ignores these restrictions."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    A restriction on a name that ignores [letter case](../concepts/policies.md#letter-case) applies in any case, however the rule spells it.
+  reason: "Security: another spelling would avoid the restriction."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    A policy template's value may contain `/` only with the policy's
+    [`allow_slashes_in_identity_templates`](../concepts/identity.md#policy-templates), as in OpenBao.
+  reason: "Security: a caller who chooses the value could reach into another caller's folder."
+- requests: [POST sys/leases/renew, POST sys/leases/revoke]
+  fields: []
+  difference: >
+    A restriction on a lease's path below `sys/leases/renew/` or `sys/leases/revoke/` also applies if the lease's ID is in the body.
+  reason: "Security: clients send the ID in the body, so the restriction would apply to nobody."
+- requests: [POST sys/policies/acl/*]
+  fields: []
+  difference: >
+    A policy is rejected if one of its [restrictions cannot take effect](../concepts/policies.md#restrictions-that-cannot-take-effect).
+  reason: "Security: its author would rely on it."
+- requests: [POST sys/remount]
+  fields: []
+  difference: >
+    A [move](../concepts/policies.md#moving-a-mount) is rejected while it would lift a policy's restriction.
+  reason: "Security: a wildcard would grant the denied secrets at their new path."
+- requests: [POST sys/capabilities, POST sys/capabilities-accessor]
+  fields: []
+  difference: >
+    A token whose entity is disabled has `deny` on each path, with a warning. Vault returns 403.
+  reason: "Security: the error would read as a denial of the administrator who asks."
 - requests: [GET sys/monitor]
   fields: []
   difference: "`vault monitor -log-level=debug` shows no lines below the levels in `sys/loggers`."

@@ -162,7 +162,7 @@ async def test_remount_is_unknown_only_if_a_rule_may_deny_it(rules: dict[str, st
     ("path", "folder", "capability", "expected"),
     [
         ("sys/leases/renew", "sys/leases/renew", "update", "allowed"),
-        ("sys/leases/renew", "sys/leases/renew", "read", "allowed"),
+        ("sys/leases/renew", "sys/leases/renew", "read", "unknown"),
         ("sys/remount", "sys/mounts", "read", "unknown"),
     ],
 )

@@ -495,8 +495,9 @@ async def test_capabilities_and_why_denied_name_policy_sources() -> None:
     looked_up = await node.ask("update", "auth/token/lookup", {"token": token})
     assert looked_up["identity_policies"] == ["default", "own"]
     await identity("update", f"entity/id/{entity}", {"disabled": True})
-    with pytest.raises(PermissionDenied, match="disabled"):
-        await node.ask("update", "sys/capabilities-accessor", {"paths": "a", "accessor": accessor})
+    query = {"paths": "team/data/x", "accessor": accessor, "sources": True}
+    told = await node.ask("update", "sys/capabilities-accessor", query)
+    assert (told["capabilities"], told["entity_disabled"]) == (["deny"], True)
     looked_up = await node.ask("update", "auth/token/lookup-accessor", {"accessor": accessor})
     assert (looked_up["entity_id"], looked_up["identity_policies"]) == (entity, None)
 

@@ -305,18 +305,25 @@ async def test_unenforceable_policy_fails_closed(policy: str, readable: list[str
     assert await capabilities(node, ["odd", "reader"], "kv/c") == [["read"]]
 
 
-async def test_an_imported_rule_with_a_misspelled_template_is_skipped_as_in_vault() -> None:
+async def test_an_imported_denial_with_a_misspelled_template_matches_any_value() -> None:
     node = await importing()
     policy = 'path "kv/*" { policy = "read" capabilities = ["patch"] }\npath "kv/{{identity.x}}" { policy = "deny" }'
     await node.ask("update", "sys/import/policy", {"name": "typo", "policy": policy})
-    assert await capabilities(node, ["typo"], "kv/x") == [["list", "patch", "read"]]
-    assert await findings(node) == [("sys/policies/acl/typo", "fail"), ("sys/policies/acl/typo", "warn")]
+    assert await capabilities(node, ["typo"], "kv/x", "kv/x/y") == [["deny"], ["list", "patch", "read"]]
+    assert await findings(node) == [("sys/policies/acl/typo", "fail")]
 
 
-async def test_an_asterisk_inside_an_imported_path_is_literal_as_in_vault() -> None:
+async def test_an_import_keeps_a_policys_permission_for_slashes() -> None:
+    node = await importing()
+    name = "allow_slashes_in_identity_templates"
+    await node.ask("update", "sys/import/policy", {"name": "ci", "policy": 'path "a" { policy = "read" }', name: True})
+    assert (await node.ask("read", "sys/policies/acl/ci"))[name]
+
+
+async def test_an_asterisk_inside_an_imported_denial_matches_a_segment() -> None:
     node = await importing()
     await node.ask("update", "sys/import/policy", {"name": "old", "policy": 'path "kv/*/a" { policy = "deny" }'})
-    assert [found == ["deny"] for found in await capabilities(node, ["all", "old"], "kv/*/a", "kv/x/a")] == [
+    assert [found == ["deny"] for found in await capabilities(node, ["all", "old"], "kv/x/a", "kv/x/b")] == [
         True,
         False,
     ]

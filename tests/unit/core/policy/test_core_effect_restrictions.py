@@ -426,22 +426,12 @@ async def test_a_network_rule_that_cannot_match_is_rejected_or_reported() -> Non
     assert await findings(node) == [("sys/network-rules/rule/old", True)]
 
 
-@pytest.mark.parametrize("path", ["secret/data/+/db", "secret/+", "secret/data/+/*"])
-async def test_a_network_rule_with_a_policy_wildcard_is_reported(path: str) -> None:
+@pytest.mark.parametrize("path", ["secret/data/+/db", "secret/+", "+/data/*", " secret/app", "secret/\u200bapp"])
+async def test_a_network_rule_with_a_policy_wildcard_or_white_space_is_rejected(path: str) -> None:
     node = await start()
-    [warning] = await restrict(node, path, "staged")
-    assert '"+" is not a wildcard' in warning
-    assert await findings(node) == [("sys/network-rules/rule/r", False)]
+    with pytest.raises(InvalidArgument, match="so the rule restricts"):
+        await restrict(node, path, "staged")
     assert await restrict(node, "secret/data/c++", "staged") == ()
-
-
-@pytest.mark.parametrize(("path", "has_warning"), [("secret/data/+/db", False), ("+/data/app", True)])
-async def test_a_policy_wildcard_in_a_network_rule_keeps_the_released_http_status(path: str, has_warning: bool) -> None:
-    node = await start()
-    data = {"path": path, "cidrs": "192.0.2.0/24"}
-    response = await node.respond("update", "sys/network-rules/rule/r", data, vault_api=True)
-    assert bool(response.warnings) == has_warning
-    assert await findings(node) == [("sys/network-rules/rule/r", False)]
 
 
 # --- audit

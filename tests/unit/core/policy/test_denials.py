@@ -1,5 +1,6 @@
 """A denial wins wherever it matches, and a restriction that cannot take effect is rejected."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -190,6 +191,30 @@ async def test_restriction_ignores_case_where_names_do(mode: str) -> None:
         auth = await token_with(node, rule("sys/*", "update"), restriction)
         for path in ("sys/policies/acl/prod-admin", "sys/policy/prod-admin"):
             assert await is_allowed(node, auth, f"update {path}", GRANT) is expected, (restriction, path)
+
+
+async def test_denial_of_a_group_ignores_case_in_vault_mode(mode: str) -> None:
+    node = await start(mode)
+    group = (await node.ask("update", "identity/group", {"name": "Admins"}))["id"]
+    auth = await token_with(node, rule("identity/*", ALL), rule("identity/group/name/ADMINS", "deny"))
+    assert await is_allowed(node, auth, "read identity/group/name/Admins") is (mode == "off")
+    with nullcontext() if mode == "off" else pytest.raises(PermissionDenied):
+        await node.ask("update", f"identity/group/id/{group}", {"policies": "a"}, token=auth["client_token"])
+
+
+async def test_child_is_bound_by_its_creators_denial_in_every_answer(mode: str) -> None:
+    node = await start(mode)
+    grants = rule("secret/*", ALL) + rule("auth/token/create", "update")
+    creator = await token_with(node, grants, rule("secret/data/+/key", "deny"))
+    child = await node.auth("auth/token/create", {"policies": "policy-0"}, token=creator["client_token"])
+    unbound = await node.auth("auth/token/create", {"policies": "policy-0"})
+    for _ in range(3):
+        assert await is_allowed(node, unbound, "read secret/data/shop/key")
+        assert await is_allowed(node, child, "read secret/data/shop/db")
+    assert not await is_allowed(node, child, "read secret/data/shop/key")
+    assert not await is_allowed(node, child, "delete secret/metadata/shop/key")
+    query = {"accessor": child["accessor"], "path": "secret/data/shop/key"}
+    assert "its creator" in (await node.ask("update", "sys/why-denied", query))["notes"][0]
 
 
 async def test_constraint_ignores_the_case_of_a_role_but_not_of_its_mount(mode: str) -> None:

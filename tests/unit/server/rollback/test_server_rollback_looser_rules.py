@@ -1,4 +1,7 @@
-"""The policies that a rollback's report names, because they list more with Vault's rules."""
+"""The policies that a rollback's report names, because they list more with Vault's precedence.
+
+Denials have their own note.
+"""
 
 import pytest
 
@@ -16,11 +19,10 @@ DENIAL = 'path "secret/team/*" { capabilities = ["deny"] }'
     [
         (policy_text("default", None), []),
         (READER, []),
-        (DENIAL, ["list secret/team/"]),
-        (f"{READER}\n{DENIAL}", ["list secret/team/"]),
+        (DENIAL, []),
         (f"{BROWSER}\n{READER}", ["list secret/shop/"]),
     ],
-    ids=["default", "reader", "denial", "reader and denial", "exception in one policy"],
+    ids=["default", "reader", "denial", "exception in one policy"],
 )
 def test_a_policy_is_named_only_if_it_restricts_a_list(text: str, expected: list[str]) -> None:
     impacts = find_impacts({"browser": read(BROWSER), "tested": read(text)}, (), skip_shadowed=True)

@@ -1,0 +1,30 @@
+"""Examples of policies that restrict more than in the previous release. Each has its own mount or folder."""
+
+
+def rule(pattern: str, capabilities: str, more: str = "") -> str:
+    listed = ", ".join(f'"{name}"' for name in capabilities.split())
+    return f'path "{pattern}" {{ capabilities = [{listed}] {more} }}\n'
+
+
+POLICIES = {
+    "overruling": rule("a/data/shop/*", "read") + rule("a/data/+/prod/*", "deny"),
+    "exception": rule("b/*", "deny") + rule("b/data/shop/*", "read"),
+    "inner": rule("c/data/*", "read") + rule("c/data/prod/*", "deny"),
+    "reader": rule("d/data/*", "read"),
+    "mistyped": rule("d/data/*/prod/*", "deny"),
+    "short": rule("short/data/*", "read") + rule("short/prod/*", "deny"),
+    "protecting": rule("kept/*", "read delete") + rule("kept/data/keep", "deny"),
+    "cleanup": rule("clean/metadata/*", "delete") + rule("clean/data/*", "deny"),
+    "lister": rule("e/*", "list") + rule("e/hr/*", "deny"),
+    "upper": rule("sys/policies/acl/*", "update") + rule("sys/policies/acl/Admin", "deny"),
+    "upper-kv": rule("c/data/Admin", "deny"),
+    "leases": rule("sys/leases/renew/db/*", "deny"),
+    "empty": rule("f/db", "read", 'min_wrapping_ttl = ""'),
+    "by-name": rule("g/{{identity.entity.name}}/*", "read"),
+    "by-id": rule("g/{{identity.entity.id}}/*", "read"),
+}
+OBJECTS = {
+    **{f"sys/mounts/{name}": {"type": "kv", "options": {"version": "2"}} for name in ("c", "short", "kept", "clean")},
+    **{f"sys/policies/acl/{name}": {"policy": text} for name, text in POLICIES.items()},
+}
+AFFECTED = {"administrators": []}
