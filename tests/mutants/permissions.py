@@ -29,6 +29,8 @@ def _cache(name: str) -> tuple[str, ...]:
 _KINDS_OF_WRITE = "test_create_and_update_do_not_share_cached_decision"
 _MODEL = ("tests/property/core/test_core_permissions_model.py::test_authorization_matches_reference_model",)
 
+_GENERATED = ("tests/property/gateways/test_generated_access.py::test_every_api_agrees_with_the_model",)
+
 _FILTERS = "tests/unit/core/policy/test_core_list_filters.py"
 _FILTERED_LISTS = "tests/property/gateways/test_filtered_lists.py"
 
@@ -97,6 +99,24 @@ MUTANTS = (
         "whoever may make tokens may do everything",
         Edit("core/tokens/grants.py", "GrantRules._policies_from_parent", "requested <= held", "requested"),
         _life("test_child_policies_are_subset_of_parent"),
+    ),
+    Mutant(
+        "permissions_generated_a_more_specific_grant_overrides_any_denial",
+        "a denial of `secret/data/+/prod/*` denies nothing beside a grant of `secret/data/shop/*`",
+        Edit("common/policy_denials.py", "is_exception", "return covers(denial, grant)", "return True"),
+        _GENERATED,
+    ),
+    Mutant(
+        "permissions_generated_a_child_sheds_its_creators_denials",
+        "a token reads what it is denied by creating a child without the denying policy",
+        Edit("core/tokens/creation.py", "create_token", "grant.is_delegated", "False"),
+        _GENERATED,
+    ),
+    Mutant(
+        "permissions_generated_a_denial_needs_the_stored_letter_case",
+        "a denial of the policy `Prod-Admin` lets its holder replace `prod-admin`",
+        Edit("core/policy/evaluation.py", "Evaluator.split", "is_caseless and (not self.ignores_case)", "False"),
+        _GENERATED,
     ),
     Mutant(
         "permissions_role_token_inherits_cidrs",

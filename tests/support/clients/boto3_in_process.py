@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -66,18 +67,21 @@ async def boto3_client(
 async def json_client(node: CoreNode, policy: str = "root") -> Callable[[str, Any], Awaitable[JsonResponse]]:
     """Calls operations by their names in AWS, with bodies that boto3 would refuse to send."""
     key = await node.ask("update", "auth/token/access-key", {"policies": [policy]})
+    return partial(_send_json, node, Credentials(key["access_key_id"], key["secret_access_key"]))
+
+
+async def send_as_token(node: CoreNode, token: str, operation: str, body: Any) -> JsonResponse:
+    """Call an operation with temporary credentials, whose secret key and session token are a token."""
+    return await _send_json(node, Credentials("holdfast", token, token), operation, body)
+
+
+async def _send_json(node: CoreNode, credentials: Credentials, operation: str, body: Any) -> JsonResponse:
     places = AwsConfig()
-    signer = SigV4Auth(Credentials(key["access_key_id"], key["secret_access_key"]), "secretsmanager", places.region)
-    gateway = _build_gateway(node, places, secondary=False)
-
-    async def call(operation: str, body: Any) -> JsonResponse:
-        headers = {"X-Amz-Target": f"secretsmanager.{operation}", "Content-Type": "application/x-amz-json-1.1"}
-        request = AWSRequest("POST", _NOWHERE, headers, json.dumps(body).encode())
-        signer.add_auth(request)
-        status, response_headers, content = await _answer(gateway, request.prepare())
-        return JsonResponse(status, response_headers, json.loads(content or b"{}"))
-
-    return call
+    headers = {"X-Amz-Target": f"secretsmanager.{operation}", "Content-Type": "application/x-amz-json-1.1"}
+    request = AWSRequest("POST", _NOWHERE, headers, json.dumps(body).encode())
+    SigV4Auth(credentials, "secretsmanager", places.region).add_auth(request)
+    status, response_headers, content = await _answer(_build_gateway(node, places, secondary=False), request.prepare())
+    return JsonResponse(status, response_headers, json.loads(content or b"{}"))
 
 
 def _build_gateway(node: CoreNode, places: AwsConfig, *, secondary: bool) -> AwsGateway:

@@ -1,0 +1,1 @@
+"""Random policies and tokens, and the requests that test them against `models/naive_access.py`."""
