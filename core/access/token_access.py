@@ -6,6 +6,7 @@ from typing import Any
 from holdfast.common.policy_patterns import overlaps
 from holdfast.core import tokens
 from holdfast.core.access.evaluator import Routes, Services
+from holdfast.core.audit.accessors import find_accessor
 from holdfast.core.audit_search.messages import HASH_PREFIX, SUCCESS, Filter, Group, Query
 from holdfast.core.audit_search.parameters import (
     describe_coverage,
@@ -15,6 +16,7 @@ from holdfast.core.audit_search.parameters import (
     requested_timeout_s,
 )
 from holdfast.core.identity import cached_policies_of
+from holdfast.core.identity.login_metadata import find_login_alias, with_login_metadata
 from holdfast.core.identity.names import find_names
 from holdfast.core.identity_templates import EntityPolicies
 from holdfast.core.mounts.scope import ROOT_ID, Scope
@@ -86,6 +88,8 @@ async def _describe_reach(
     else:
         status, scope, policies, entity_id, display_name = "unknown", ctx.scope, (), "", ""
     entity = await load_entity(txn, scope, entity_id)
+    if entity is not None and entry is not None:
+        entity = with_login_metadata(entity, await find_login_alias(txn, scope, entry, entity))
     sources = {name: ["token" if entry else "audit log"] for name in policies}
     for name, origins in entity.sources.items() if entity and entry else ():
         sources.setdefault(name, []).extend(origins)
@@ -125,10 +129,12 @@ async def load_entity(txn: Transaction, scope: Scope, entity_id: str) -> EntityP
 
 async def _look_up(services: Services, ctx: HandlerContext, txn: Transaction, scope: Scope) -> TokenEntry | None:
     accessor, token = ctx.data["accessor"], ctx.data["token"]
+    if accessor.startswith(HASH_PREFIX):
+        accessor = await find_accessor(txn, scope, accessor) or ""
+    if token.startswith(HASH_PREFIX) or not (accessor or token):
+        return None
     store = await global_store.find_store(txn, scope, accessor or token)
     mounted = (await Routes.load(services, txn, scope)).table.auth_uuids
-    if (accessor or token).startswith(HASH_PREFIX):
-        return None
     if accessor:
         found = await tokens.by_accessor(store, accessor, now=ctx.now, mounted=mounted)
     elif token.startswith(BATCH_PREFIX):

@@ -144,3 +144,18 @@ def test_leaked_token_investigation_and_revocation(ui: Ui, api: Api, leaked: str
     expect(reads).to_have_text(["ledger/data/stripe"])
     assert api.send("GET", "ledger/data/stripe", token=token).status == 403
     assert api.send("GET", "auth/token/lookup-self", token=leaked).status == 200
+
+
+@pytest.mark.usefixtures("leaked")
+def test_token_of_an_audit_entry_can_be_revoked(ui: Ui, api: Api) -> None:
+    token = api.create_token("ledger-seen", POLICY, display_name="seen")
+    api.read("ledger/data/stripe", token=token)
+    ui.open("/audit?display_name=token-seen")
+    ui.click("read ledger/data/stripe")
+    ui.click("Investigate this token")
+    ui.expect_text("Still valid")
+    ui.click("Revoke")
+    ui.expect_text("Revoke this token?")
+    ui.click("Revoke")
+    ui.expect_text("Known from the audit log")
+    assert api.send("GET", "ledger/data/stripe", token=token).status == 403
