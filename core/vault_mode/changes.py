@@ -63,7 +63,7 @@ CHANGES: Sequence[Change] = (
     Change(
         "CIDRs of created tokens",
         "A token inherits its creator's, unless its token role has some.",
-        "An orphan or a token from a role inherits none.",
+        "A token from a role, and an orphan that is created with `sudo`, inherit none.",
         WITH_GRPC,
     ),
     Change(
@@ -71,7 +71,7 @@ CHANGES: Sequence[Change] = (
         "`no_parent` creates an orphan, and the role's period overrides the request's. Another type than the role's"
         " is rejected, as is a batch token if the role has a period, an explicit maximum TTL or a use limit.",
         "`no_parent` is ignored, the shorter period sets the first TTL, and the role's type overrides the request's."
-        " A batch token is created without those limits, unless the role has `token_type=service`.",
+        " The role's period and explicit maximum TTL cap a batch token's TTL.",
         WITH_GRPC,
     ),
     Change(
@@ -84,8 +84,9 @@ CHANGES: Sequence[Change] = (
     ),
     Change(
         "token renewal",
-        "It fails if the role's policies have changed, and applies the role's new CIDRs and explicit maximum TTL.",
-        "The token keeps all three; for AppRole, JWT, OIDC, Kubernetes, AWS and Azure, other policies do not stop it.",
+        "It fails if the role's policies have changed.",
+        "For AppRole, JWT, OIDC, Kubernetes, AWS and Azure, it succeeds if the role has only gained policies that"
+        " restrict nothing. For any method, the role may have gained `default`.",
         WITH_GRPC,
     ),
     Change(
@@ -134,7 +135,7 @@ CHANGES: Sequence[Change] = (
     Change(
         "Alias metadata",
         "An `approle` alias has the role's name, and a `userpass`, `radius` or `ldap` alias has the `username`.",
-        "An `approle` alias also has the metadata of the last login's secret ID, and a `userpass` or `radius` alias"
+        "An `approle` alias also has the metadata of the login's secret ID, and a `userpass` or `radius` alias"
         " has none. After a login through Vault's API, an `ldap` alias has `name`, `rawUsername` and"
         " `effectiveUsername`.",
         (*WITH_GRPC, Api.AZURE),

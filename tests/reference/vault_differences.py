@@ -125,7 +125,7 @@ UI use Vault's API. Both reach the same objects, but gRPC keeps what a write omi
 does nothing |
 | an empty path segment | is rejected | is redirected for a read, login, revocation or seal |
 | reading a path below a mount in `sys/mounts` | finds nothing | returns that mount |
-| results of `sys/rotate`, `revoke-prefix` and others | are returned | status 204 |
+| results of `sys/rotate`, `revoke-prefix` and others | are returned | status 204, or 200 if nothing was revoked |
 | a failing plugin or backend | a specific error, such as `UNAVAILABLE` | Vault's status, mostly 500 |
 | warnings about a stored setting | are in the response | are in the header `X-Holdfast-Warnings`, with status 204 |
 | a token's period | may exceed the maximum TTL | is capped at it |

@@ -3,10 +3,11 @@
 Each subject has a module with its `DIFFERENCES`.
 """
 
-from holdfast.common.migration.stricter import engine_settings, trust
+from holdfast.common.migration.stricter import engine_settings, tokens, trust
 from holdfast.common.migration.stricter.difference import Difference
 
 DIFFERENCES: tuple[Difference, ...] = (
     *engine_settings.DIFFERENCES,
+    *tokens.DIFFERENCES,
     *trust.DIFFERENCES,
 )

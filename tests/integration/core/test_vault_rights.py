@@ -103,19 +103,8 @@ def test_random_policies_grant_same_access_as_vault(servers: Servers, count: int
                 assert metadata["two"] in WILDCARD_VALUES or vault.is_allowed(path) is is_granted
 
 
-@pytest.mark.parametrize(
-    "change",
-    [
-        {"token_policies": "a,b"},
-        {"token_policies": "b"},
-        {"token_no_default_policy": True},
-        {"token_bound_cidrs": "192.0.2.0/24"},
-        {"token_explicit_max_ttl": "10m"},
-        {"token_period": "2h"},
-    ],
-    ids=str,
-)
-def test_renewal_after_a_role_has_changed(servers: Servers, change: dict[str, Any]) -> None:
+@pytest.mark.parametrize("change", [{"token_policies": "a,b"}, {"token_period": "2h"}], ids=str)
+def test_renewal_after_a_change_that_does_not_restrict(servers: Servers, change: dict[str, Any]) -> None:
     def renew(server: Server, method: str, role: str, login: str, credentials: dict[str, Any]) -> Any:
         server.send("POST", f"sys/auth/{method}", {"type": method})
         server.send("POST", f"auth/{method}/{role}", {"token_policies": "a", "token_period": "1h", **credentials})

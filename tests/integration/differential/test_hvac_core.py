@@ -56,7 +56,7 @@ def methods_with(api_class: type, *words: str) -> Iterable[str]:
 
 
 def test_system(servers: Servers, tmp_path: Path) -> None:
-    with servers.compare("hvac-system") as api:
+    with servers.compare("hvac-system", "missing-revocations") as api:
         with hvac_calls(api, system_backend.Mount) as call:
             call("enable_secrets_engine", "totp")
             each(call, "tune_mount_configuration read_mount_configuration", "totp")

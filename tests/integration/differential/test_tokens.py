@@ -10,7 +10,7 @@ LIMITED = {"ttl": "1h", "explicit_max_ttl": "2h", "num_uses": 5, "meta": {"a": "
 
 
 def test_tokens(servers: Servers) -> None:
-    with servers.compare("tokens") as api:
+    with servers.compare("tokens", "missing-revocations") as api:
         api.post("sys/policies/acl/app", policy='path "secret/*" { capabilities = ["read"] }')
         api.crud("auth/token/roles", {"allowed_policies": "app"}, {"orphan": "1"})
         api.post("auth/token/roles/app", allowed_policies="app")

@@ -125,9 +125,25 @@ class History:
         responses = self._products.send("POST", path, body, token=parent.id if parent else None)
         is_root = _vaults_auth(responses).get("token_policies") == ["root"]
         is_mixed = held == ["root"] and parent.properties.get("identity_policies")
-        step = situations({"root policy": is_root, "root token with identity policies": is_mixed})
+        is_bound = path.endswith("create-orphan") and parent and parent.properties.get("bound_cidrs")
+        step = situations(
+            {
+                "root policy": is_root,
+                "root token with identity policies": is_mixed,
+                "bound creator": is_bound,
+                "batch token from a limited role": _vaults_auth(responses).get("token_type") == "batch"
+                and self._is_limited(path),
+            }
+        )
         attempt = Attempt(f"POST {path}", responses, step, lambda: ("created token",))
-        self._observer.compare_issue("creation", attempt)
+        self._observer.compare_issue("creation", attempt, parent)
+
+    def _is_limited(self, creation_path: str) -> bool:
+        """Return whether a path creates tokens from a role that has a period, an explicit maximum or a use limit."""
+        if not creation_path.endswith(ROLES):
+            return False
+        role = self._products.vault.send("GET", creation_path.replace("/create/", "/roles/")).body["data"]
+        return any(role.get(name) for name in ("token_period", "token_explicit_max_ttl", "token_num_uses"))
 
     def _renew(self) -> None:
         token = self._dice.choice(self._observer.tokens)

@@ -4,6 +4,7 @@ After a listed difference in state, the token and its entity are removed from bo
 again and the history can continue.
 """
 
+import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
@@ -21,6 +22,9 @@ _LOOKUP = "POST auth/token/lookup"
 _RANDOM = {"id", "client_token", "accessor", "entity_id"}
 _TIMES = {"creation_time", "issue_time", "expire_time", "last_renewal", "last_renewal_time"}
 _COUNTDOWNS = ("ttl", "creation_ttl", "lease_duration")
+_LIMITS = ("bound_cidrs", "explicit_max_ttl", "num_uses")
+_RESTRICTED_SINCE = ("policies for this login have changed", "do not overlap", "the token role no longer allows")
+"""Parts of the messages with which Holdfast rejects a renewal because of a new restriction."""
 
 
 @dataclass(kw_only=True)
@@ -30,8 +34,11 @@ class Token:
     accessor: Pair
     entity: Pair
     renewal_situations: Callable[[], Situations]
+    creator: Token | None = None
     properties: dict[str, Any] = field(default_factory=dict)
     """Holdfast's last lookup."""
+    policies_seen: set[str] = field(default_factory=set)
+    """Its own and its entity's policies in any lookup."""
 
     def __str__(self) -> str:
         return f"token {self.number}"
@@ -47,7 +54,7 @@ class Observer:
         self.tokens: list[Token] = []
         self._ended: list[Token] = []
 
-    def compare_issue(self, kind: str, attempt: Attempt) -> None:
+    def compare_issue(self, kind: str, attempt: Attempt, creator: Token | None = None) -> None:
         """Compare a login or a token's creation, and keep the token."""
         request = attempt.request
 
@@ -60,6 +67,7 @@ class Observer:
             accessor=issued("accessor"),
             entity=issued("entity_id"),
             renewal_situations=attempt.renewal_situations,
+            creator=creator,
         )
         try:
             if not self._judge.compare_outcome(kind, request, attempt.responses, attempt.situations):
@@ -81,10 +89,13 @@ class Observer:
         before = self._entities.memberships(token.entity)
         request, responses = renew()
         step = token.renewal_situations() + situations({"last use": token.properties["num_uses"] == 1})
+        errors = str((responses.holdfast.body or {}).get("errors"))
+        step += situations({"restricted since": any(phrase in errors for phrase in _RESTRICTED_SINCE)})
         try:
             renewed = self._judge.compare_outcome("renewal", request, responses, step)
             self._entities.compare_memberships(request, token.entity, step, before)
             if renewed:
+                self._compare_limits(request, token)
                 ttl_s = responses.field("auth", "lease_duration")
                 is_at_limit = _in_hours(ttl_s.holdfast) == _in_hours(token.properties["explicit_max_ttl"])
                 is_stricter = token.properties.get("role") and is_at_limit and ttl_s.holdfast < ttl_s.vault
@@ -92,6 +103,16 @@ class Observer:
                 self._compare_fields(request, responses, "auth", token, step)
         except Diverged:
             self._discard(token)
+
+    def _compare_limits(self, request: str, token: Token) -> None:
+        """Compare the limits that a renewal has changed in Holdfast."""
+        responses = self._look_up(token)
+        if all(map(succeeded, responses)):
+            changed = [
+                name for name in _LIMITS if responses.holdfast.body["data"].get(name) != token.properties.get(name)
+            ]
+            limits = responses.map(lambda one: [_normalize(name, one.body["data"].get(name)) for name in changed])
+            self._judge.compare_state(request, "limits", limits, ("restricted since",))
 
     def compare_validity(self, token: Token, request: str, step: Situations) -> None:
         """Compare whether a revocation has ended a token, where that may differ on purpose."""
@@ -114,7 +135,8 @@ class Observer:
         self._products.note("compare", token, "from", address)
         for path in SECRETS:
             responses = self._products.send("GET", path, token=token.id, address=address)
-            self._judge.compare_outcome("read", f"GET {path}", responses)
+            with contextlib.suppress(Diverged):  # a read changes nothing but the uses, which both products count
+                self._judge.compare_outcome("read", f"GET {path}", responses, _read_situations(token, path))
         is_valid = self._compare_lookup(token)
         self._products.log.pop()
         return is_valid
@@ -124,6 +146,7 @@ class Observer:
         is_valid = self._judge.compare_outcome("lookup", _LOOKUP, responses)
         if is_valid:
             token.properties = responses.holdfast.body["data"]
+            token.policies_seen.update(token.properties["policies"], token.properties.get("identity_policies", ()))
             assert responses.field("data", "entity_id") == token.entity
             self._compare_fields(_LOOKUP, responses, "data", token, step)
         return is_valid
@@ -168,6 +191,19 @@ class Observer:
         self._products.note("  a listed difference: revoke", token)
         self._products.send("POST", "auth/token/revoke", {"token": token.id})
         self._entities.delete(token.entity)
+
+
+def _read_situations(token: Token, path: str) -> Situations:
+    """Only the policy `no-red` denies a secret, and only the policy `own` has templates."""
+    lineage = [token]
+    while lineage[-1].creator is not None:
+        lineage.append(lineage[-1].creator)
+    return situations(
+        {
+            "restricted creator": path == "kv/red" and any("no-red" in one.policies_seen for one in lineage[1:]),
+            "shared alias": path == "kv/web" and "own" in token.policies_seen,
+        }
+    )
 
 
 def _normalize(name: str, value: Any) -> Any:

@@ -107,3 +107,29 @@
     `claim_mappings` and `bound_claims` treat a number or boolean as its text, so `3` matches `"3"`. Vault rejects such
     logins.
   reason: "Compatibility: roles that were written for Holdfast rely on it."
+- requests: [GET kv/*]
+  fields: [rejected (restricted creator)]
+  difference: >
+    Without `sudo` or a token role that lists policies, a new token is denied whatever its creator is denied, even if it
+    lacks the creator's restricting policy or entity.
+  reason: "Security: a token could shed a denial by creating a child."
+- requests: [POST auth/token/create-orphan, POST auth/token/lookup]
+  fields: [bound_cidrs (bound creator)]
+  difference: An orphan that is created without `sudo` or a token role keeps its creator's CIDRs.
+  reason: "Security: a token could shed its networks by creating an orphan."
+- requests: [POST auth/token/create/*, POST auth/token/lookup]
+  fields: ["* (batch token from a limited role)"]
+  difference: >
+    A token role's period and explicit maximum TTL cap the TTL of a batch token, and its use limit prevents one. Vault
+    ignores all three.
+  reason: "Security: a caller could escape the role's limits by choosing the token's type."
+- requests: [POST auth/token/renew*]
+  fields: [rejected (restricted since), limits (restricted since)]
+  difference: >
+    A renewal fails if the role of the login or the token role no longer gives one of the token's policies, or if a new
+    login would get a restricting policy. It applies the role's current CIDRs, explicit maximum TTL and use limit.
+  reason: "Security: a periodic token would keep withdrawn access for ever."
+- requests: [GET kv/*]
+  fields: [accepted (shared alias), rejected (shared alias)]
+  difference: A template takes an alias's metadata from the token's own login. Vault takes it from the alias's last login.
+  reason: "Security: one machine's login would give its paths to every other machine of the role."

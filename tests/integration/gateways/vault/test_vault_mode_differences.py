@@ -57,20 +57,20 @@ def test_lease_without_a_ttl_in_a_mount_with_a_high_maximum(api: Api) -> None:
 
 
 @pytest.mark.mode_difference("token renewal")
-def test_renewal_after_the_roles_policies_changed(api: Api, applies: bool) -> None:
+def test_renewal_after_the_role_gained_a_policy(api: Api, applies: bool) -> None:
     mount = enable(api, "auth/approle")
     api.write(f"{mount}/role/app", role_id="app", token_policies="first")
     secret_id = api.write(f"{mount}/role/app/secret-id")["data"]["secret_id"]
     token = api.write(f"{mount}/login", role_id="app", secret_id=secret_id)["auth"]["client_token"]
-    api.write(f"{mount}/role/app", token_policies="second")
+    api.write(f"{mount}/role/app", token_policies="first,second")
     assert status(api, "POST", "auth/token/renew", token=token) == (200 if applies else 400)
     assert api.read("auth/token/lookup-self", token=token)["policies"] == ["default", "first"]
 
 
 @pytest.mark.each_api
 def test_status_of_system_operations(api: Api, vault_api: bool) -> None:
-    for path in ("sys/rotate", "sys/leases/revoke-prefix/auth/token/create/absent"):
-        assert status(api, "POST", path) == (204 if vault_api else 200)
+    assert status(api, "POST", "sys/rotate") == (204 if vault_api else 200)
+    assert status(api, "POST", "sys/leases/revoke-prefix/auth/token/create/absent") == 200
     assert status(api, "GET", "sys/rekey/verify") == (400 if vault_api else 200)
 
 

@@ -10,7 +10,7 @@ from support.vault.vault_snapshots import Api
 pytestmark = [pytest.mark.exhaustive, pytest.mark.vault_mode(True)]
 
 REQUESTS = (
-    ("auth/token/revoke", {"token": "hfs.gone"}, 204, ""),
+    ("auth/token/revoke", {"token": "hfs.gone"}, 200, ""),
     ("auth/token/lookup", {"token": "hfs.gone"}, 403, "bad token"),
     ("sys/leases/renew", {"lease_id": "kv/gone"}, 400, "lease not found"),
     ("sys/mounts/kv", {"type": "kv"}, 400, "path is already in use at kv/"),

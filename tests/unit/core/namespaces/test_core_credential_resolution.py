@@ -289,7 +289,7 @@ async def test_token_of_a_deleted_namespace_is_already_revoked() -> None:
     token = (await issue(node, "service", "team/web/")).value
     await node.ask("delete", "team/sys/namespaces/web")
     caller = await create_caller(node, "team/", "*")
-    assert (await send(node, "http", caller, "team/", "auth/token/revoke", token)).status == 204
+    assert (await send(node, "http", caller, "team/", "auth/token/revoke", token)).status == 200
 
 
 async def test_token_that_names_no_namespace_needs_the_right_in_the_root_only_while_it_is_valid() -> None:
@@ -298,7 +298,7 @@ async def test_token_that_names_no_namespace_needs_the_right_in_the_root_only_wh
     revoke = partial(send, node, "http", await create_caller(node, "", "team/*"), "team/", "auth/token/revoke", token)
     assert (await revoke()).status == 403
     node.time += 3600
-    assert (await revoke()).status == 204
+    assert (await revoke()).status == 200
 
 
 @pytest.mark.vault_mode(True)

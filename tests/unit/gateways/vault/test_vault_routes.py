@@ -106,7 +106,7 @@ async def test_worker_resolves_the_routes_of_an_engine_that_it_lacks() -> None:
     async with connected("worker") as (node, core):
         await mount_all(node, "team", "a/")
         assert (await send(core, node.token, "POST", "team/a/database/reset/x"))[0] == 500
-        assert (await send(core, node.token, "POST", "team/auth/token/revoke", {"token": "hfs.gone"}))[0] == 204
+        assert (await send(core, node.token, "POST", "team/auth/token/revoke", {"token": "hfs.gone"}))[0] == 200
 
 
 async def test_follower_that_lags_resolves_a_new_namespace() -> None:
