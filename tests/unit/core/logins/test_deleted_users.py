@@ -82,7 +82,7 @@ async def enable(namespace: str = "", level: FeatureLevel | None = None, **mount
 
 @pytest.mark.parametrize(("namespace", "is_local"), [("", False), ("team", False), ("team", True)])
 async def test_deletion_ends_the_users_tokens_for_good(namespace: str, is_local: bool) -> None:
-    staff = await enable(namespace, local=is_local)
+    staff = await enable(namespace, local=is_local, local_aliases=False)
     await staff.create("anna")
     service, other = await staff.log_in("ANN"), await staff.log_in("anna")
     children = [
