@@ -15,6 +15,7 @@ from holdfast.client.key_results import (
 )
 from holdfast.client.retry import Effect
 from holdfast.client.transport.grpc_errors import LocalError
+from holdfast.common.durations import whole_seconds
 from holdfast.proto.v1 import keys_pb2 as pb
 
 _SERVICE = Service("KeysService", pb)
@@ -123,7 +124,7 @@ def configure_rotation(
 ) -> Call[KeyStatus]:
     """Build the call that updates the rotation settings that are not None."""
     request = pb.ConfigureRotationRequest(
-        interval_seconds=None if interval is None else int(interval.total_seconds()),
+        interval_seconds=None if interval is None else whole_seconds(interval.total_seconds()),
         max_encryptions=check_unsigned(max_encryptions, name="max_encryptions"),
         reencrypt=reencrypt,
         rate=check_unsigned(rate, name="rate", bits=32),

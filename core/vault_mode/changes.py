@@ -143,7 +143,8 @@ CHANGES: Sequence[Change] = (
     Change(
         "KV settings",
         "A secret's own `max_versions` and `delete_version_after` override the mount's.",
-        "The higher `max_versions` and the shorter `delete_version_after` apply.",
+        "The shorter `delete_version_after` applies. So does the higher `max_versions`, if the secret's own was"
+        " imported from a Vault snapshot, or written below feature level 9.",
         ALL_APIS,
     ),
     Change(

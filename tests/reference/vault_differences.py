@@ -121,9 +121,8 @@ UI use Vault's API. Both reach the same objects, but gRPC keeps what a write omi
 |---|---|---|
 | `null` | counts as omitted | [clears some parameters](vault-api.md#parameters-and-errors) |
 | unset values | `[]`, `{}`, `""` or null | null or omitted, as in Vault |
-| a final slash in KV and the cubbyhole | is ignored | names a folder: a read gets 404, a write 400, and a deletion \
-does nothing |
-| an empty path segment | is rejected | is redirected for a read, login, revocation or seal |
+| a final slash in KV and the cubbyhole | is ignored | names a folder: a read gets 404, and a change 400 |
+| an empty path segment | is rejected | is redirected for a read, login, renewal, revocation or seal |
 | reading a path below a mount in `sys/mounts` | finds nothing | returns that mount |
 | results of `sys/rotate`, `revoke-prefix` and others | are returned | status 204, or 200 if nothing was revoked |
 | a failing plugin or backend | a specific error, such as `UNAVAILABLE` | Vault's status, mostly 500 |

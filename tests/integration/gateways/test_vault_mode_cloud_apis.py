@@ -3,6 +3,7 @@
 import json
 import uuid
 from collections.abc import Iterator
+from datetime import timedelta
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -125,12 +126,16 @@ def test_template_value_with_a_slash(root: Client, application: Aws | Azure, nam
 
 
 @pytest.mark.mode_difference("KV settings", through=("aws", "azure"))
-def test_higher_version_limit(root: Client, application: Aws | Azure, name: str, applies: bool) -> None:
-    root.logical.write("secret/config", {"max_versions": 4})
-    root.logical.write(f"secret/metadata/{name}", {"max_versions": 2})
+def test_shorter_lifetime_and_own_version_limit(
+    root: Client, application: Aws | Azure, name: str, applies: bool
+) -> None:
+    root.logical.write("secret/config", {"max_versions": 4, "delete_version_after": "1h"})
+    root.logical.write(f"secret/metadata/{name}", {"max_versions": 2, "delete_version_after": "2h"})
     for _ in range(4):
         application.put(name)
-    assert len(root.kv.get_metadata(name).versions) == (4 if applies else 2)
+    root.logical.write("secret/config", {"delete_version_after": "0s"})
+    lifetimes = [version.deletion_time - version.created_time for version in root.kv.get_metadata(name).versions]
+    assert lifetimes == [timedelta(hours=1 if applies else 2)] * 2
 
 
 @pytest.mark.parametrize("probed_api", ["aws", "azure"])

@@ -20,7 +20,7 @@ from support.upgrade_examples.policies import rule
 from holdfast.client.cli.operator.upgrade_check import review
 from holdfast.client.local import LocalCluster
 from holdfast.client.upgrade import survey
-from holdfast.client.upgrade.changes import CHANGES, administrators, vault_forms
+from holdfast.client.upgrade.changes import CHANGES, administrators, empty_variables, vault_forms
 from holdfast.client.upgrade.check import Outage
 from holdfast.client.upgrade.preconditions import PRECONDITIONS
 from holdfast.client.upgrade.report import check_upgrade
@@ -91,7 +91,8 @@ def check(running: Running, *flags: str, code: int = 0, **environment: str) -> d
 
 def affected_by_changes(results: dict[str, Any]) -> dict[str, list[str]]:
     assert [gap for result in results.values() for gap in result["not_checked"]] == []
-    return {change.area: found for change in vault_forms.CHECKS if (found := results[change.area]["affected"])}
+    changes = (*vault_forms.CHECKS, *empty_variables.CHECKS)
+    return {change.area: found for change in changes if (found := results[change.area]["affected"])}
 
 
 def token_with(running: Running, policy: str) -> str:

@@ -59,7 +59,8 @@ def _is_exempt(case: Case) -> bool:
 
 def _is_passed_on(case: Case, run: Run) -> bool:
     """Return whether the node gets a mistyped value as it was typed. test_parameter_slips.py covers the rest."""
-    return bool(case.typed) and any(json.dumps(case.typed) in change.data for change in run.changes)
+    forms = (json.dumps(case.typed), "nanos: ")  # the second is an exact duration in a gRPC message
+    return bool(case.typed) and any(form in change.data for change in run.changes for form in forms)
 
 
 def _compare_with_intended(runner: Runner, name: str, selected: Sequence[Case], counts: Counter[str]) -> Iterator[str]:

@@ -157,7 +157,7 @@ async def test_kv_settings_and_authors(applies: bool) -> None:
         await api.node.ask("update", "m/data/a", {"data": {"key": number}}, token=token)
     versions = (await api.read("m/metadata/a"))["versions"]
     authors = [version.get("created_by", {}).get("actor") for version in versions.values()]
-    assert authors == (["token-n17", "token-n18", "token-n19"] if applies else ["token-n19"])
+    assert authors == ["token-n19"]
     api.node.time += 7200
     assert ((await api.read("m/data/a"))["data"] is None) == applies
 

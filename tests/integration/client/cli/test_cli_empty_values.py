@@ -13,7 +13,7 @@ pytestmark = pytest.mark.requires("namespaces", "unshare", "ip")
 _ALWAYS = (
     r"holdfast (token create|kv destroy) .*-(role|ttl|wrap-ttl|namespace|ca-cert)=( |$)|^HOLDFAST_\w+= holdfast kv put"
     r"|holdfast kv destroy .*-(namespace|mount)=\w*/ |^HOLDFAST_NAMESPACE=\w*/ holdfast kv destroy"
-    r"|holdfast (token create|kv metadata put) .*-(ttl|wrap-ttl|delete-version-after)=(500ms|1ns)"
+    r"|holdfast (token create|kv metadata put|operator rotate-config) .*-(ttl|wrap-ttl|.*-after|interval)=(500ms|1ns)"
 )
 
 

@@ -148,11 +148,11 @@ def test_read_with_a_trailing_slash_after_a_cached_read(api: Api, vault_api: boo
 
 
 @pytest.mark.each_api
-def test_deletion_with_a_trailing_slash(api: Api, vault_api: bool) -> None:
+def test_deletion_with_a_trailing_slash(api: Api) -> None:
     for path in ("secret/data/folder", f"{enable(api, 'kv')}/folder", "cubbyhole/folder"):
         api.write(path, data={"a": "b"})
-        assert status(api, "DELETE", f"{path}/") == (404 if vault_api and "/data/" in path else 204)
-        assert ('"a"' in api.request("GET", path).text) is vault_api
+        assert status(api, "DELETE", f"{path}/") == 400
+        assert '"a"' in api.request("GET", path).text
     assert api.request("DELETE", "secret/data/folder/", token=create_reader(api, "secret/*")).status_code == 403
 
 

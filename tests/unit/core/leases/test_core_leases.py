@@ -307,7 +307,8 @@ async def test_force_revocation_with_a_final_slash_keeps_a_lease_that_fails() ->
     await issue_lease(rig)
     await rig.ask("update", "sys/leases/revoke-force/lease", has_final_slash=True, vault_api=False)
     await rig.jobs.expire_leases()
-    assert (rig.jobs.observer.revocations["forced"], await count_lease_records(rig)) == (0, 1)
+    assert (rig.jobs.observer.revocations["forced"], len(await revoked_credentials(rig))) == (0, 0)
+    assert await count_lease_records(rig)
 
 
 async def test_force_revocation_over_vaults_api_tries_engine_before_responding() -> None:

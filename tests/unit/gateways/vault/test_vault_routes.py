@@ -149,7 +149,7 @@ def routes_in(value: Any) -> Iterator[Routes]:
 def test_plugins_declare_the_routes_that_the_gateway_names() -> None:
     engines = {**ENGINES, **{f"auth/{name}": method for name, method in METHODS.items()}}
     declared = {name: [spec.pattern.split("/") for spec in engine.paths()] for name, engine in engines.items()}
-    declared[ANY_AUTH_METHOD] = declared["auth/github"]
+    declared[ANY_AUTH_METHOD] = declared["auth/github"] + declared["auth/userpass"]
     declared["transit"].append(["export", "public-key", "{name}"])  # a value of a capture
     modules = [importlib.import_module(f"{vault.__name__}.{one.name}") for one in pkgutil.iter_modules(vault.__path__)]
     named = [
