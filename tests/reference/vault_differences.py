@@ -105,9 +105,19 @@ the mount's own path. | Security: an unset variable would select another object.
 | Security: changing one of them must not stop the audit entries. |
 | [Tokens](../concepts/tokens.md) | A write to `auth/token/lookup` needs `token`. Vault looks up the caller \
 without it. | Security: a service that validates its callers' tokens would accept a missing one. |
-| [Parameters](vault-api.md#parameters-and-errors) | `null` clears only what grants or describes. \
-| Security: Vault also removes a role's networks and limits. |
-| [Parameters](vault-api.md#parameters-and-errors) | `sign-verbatim` with `key_usage` set to `null` keeps the default \
+| [Parameters](vault-api.md#null) | `null` is rejected for a stored restriction or list of policies. \
+| Security: Vault removes a role's networks, limits and denials. |
+| [Parameters](vault-api.md#misspelled-parameters) | A misspelled parameter is rejected, and so is a list that is \
+typed as JSON or separated by spaces. | Security: Vault stores the object without the restriction. |
+| [PKI](../secrets-engines/pki.md) | Key usages that are all blank or unknown are rejected. \
+| Security: Vault's certificates are then valid for every usage. |
+| [Databases](../secrets-engines/database.md) | A new address beyond loopback must name its TLS mode, and a TLS \
+parameter that the driver lacks is rejected. | Security: Vault sends the password to an unverified server. |
+| [Cloud](../secrets-engines/cloud.md) | An unknown field in `generated_role_rules` is rejected. \
+| Security: with `resourceName` for `resourceNames`, the rule covers every object. |
+| [Root tokens](../recipes/lost-root-token.md) | For ten minutes, cancelling a root token generation needs its nonce. \
+| Safety: an empty request would discard the unseal keys that were entered. |
+| [Parameters](vault-api.md#null) | `sign-verbatim` with `key_usage` set to `null` keeps the default \
 usages. | Security: Vault's certificate then allows every usage. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \
 | Security: the first attempt could leave a valid key that nothing deletes. |"""
@@ -119,7 +129,7 @@ UI use Vault's API. Both reach the same objects, but gRPC keeps what a write omi
 
 | subject | gRPC | Vault's API |
 |---|---|---|
-| `null` | counts as omitted | [clears some parameters](vault-api.md#parameters-and-errors) |
+| `null` for what restricts nothing | counts as omitted | [clears some parameters](vault-api.md#null) |
 | unset values | `[]`, `{}`, `""` or null | null or omitted, as in Vault |
 | a final slash in KV and the cubbyhole | is ignored | names a folder: a read gets 404, and a change 400 |
 | an empty path segment | is rejected | is redirected for a read, login, renewal, revocation or seal |
