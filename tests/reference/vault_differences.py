@@ -72,6 +72,18 @@ Revocation also ends sessions. | Security: a display name cannot inject SQL, and
 | Security: the tag itself stays valid. |
 | [Kubernetes login](../auth-methods/jwt.md), [Terraform](vault-api.md#terraform) | The pod's token and stored \
 credentials are not sent to another server. | Security: the right to write a configuration must not yield them. |
+| [Cloud engines and logins](../concepts/namespaces.md#the-nodes-cloud-identity) | Only the root namespace and listed \
+ones use the node's cloud identity. | Security: a namespace's administrator would act as the node. |
+| [Azure login](../auth-methods/jwt.md#azure) | The node's `AZURE_` variables do not override a mount's settings. \
+| Security: the mount would accept another tenant. |
+| [Certificate login](../auth-methods/cert.md#revocation-checks) | A fetched CRL that is over 24 hours overdue rejects \
+its CA's logins. | Security: revoked certificates would log in for as long as the URL fails. |
+| [External groups](../concepts/identity.md#external-groups) | A group grants nothing without its alias or auth \
+method, and a login without groups does not lift its denials. | Security: nobody could end the grants, and a user \
+could shed the denials. |
+| [Token renewal](../auth-methods/README.md#unchecked-accounts) | An account that the provider has not confirmed \
+renews for 24 hours, and a deleted Kubernetes service account does not renew. | Security: a token would outlive its \
+account. |
 | [LDAP login](../auth-methods/ldap.md) | A changed password does not stop renewals. \
 | Security: the user's password is not stored. |
 | [LDAP login](../auth-methods/ldap.md) | The user's own entry is not a group if it lacks `groupattr`. \
