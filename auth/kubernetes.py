@@ -322,7 +322,13 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         annotated = await ctx.compute(_read_annotations, config.kubernetes_host, ca_pem, reviewer, namespace, account)
         metadata = annotated | metadata
     alias = f"{namespace}/{account}" if role.alias_name_source == _BY_NAME else uid
-    return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, renewal_data=renewal_data)
+    return role.params.login(
+        alias,
+        display_name=f"{namespace}-{account}",
+        metadata=metadata,
+        renewal_data=renewal_data,
+        account_id=role.account_id,
+    )
 
 
 async def _review(

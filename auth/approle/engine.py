@@ -191,7 +191,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             raise LoginRejectedWithoutGuess("the client's address is not in the secret ID's token_bound_cidrs")
         cidrs = common(cidrs, secret.token_cidrs) or ()  # the role's CIDRs may have been narrowed since
     of_alias = metadata if ctx.vault_mode else renewal_data
-    return role.params.login(role.role_id, metadata=metadata, alias_metadata=of_alias, bound_cidrs=cidrs)
+    return role.params.login(
+        role.role_id, metadata=metadata, alias_metadata=of_alias, bound_cidrs=cidrs, account_id=role.account_id
+    )
 
 
 async def _use(ctx: HandlerContext, view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:

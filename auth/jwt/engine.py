@@ -385,7 +385,9 @@ async def _login_of(
     fitting = claims.check(bound, said, config.bound_issuer, ctx.now)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}
     renewal_data = {_SAID: json.dumps(fitting), **({_OIDC_LOGIN: "true"} if is_oidc else {})}
-    login = role.params.login(who, display_name=who, metadata=metadata, renewal_data=renewal_data)
+    login = role.params.login(
+        who, display_name=who, metadata=metadata, renewal_data=renewal_data, account_id=role.account_id
+    )
     case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
     groups = added.groups
     if groups is None and role.groups_claim:

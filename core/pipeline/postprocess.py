@@ -32,6 +32,7 @@ from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import NewLease
+from holdfast.core.plugin.internal.accounts import ACCOUNT_ID
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S, OptionalSideEffect
 from holdfast.core.quotas.lease_counts import LeaseReservation
@@ -236,7 +237,8 @@ class Postprocessor:
             at = LoginOrigin(route.mount, route.mount_path, target.namespace_path.path, context.scope, codes)
             if login.single_use is not None:
                 await single_use.consume(txn, login.single_use, context.now)
-        login = await with_account_id(txn, login, at, self.methods.get(at.mount.type, NO_HOOKS))
+        if at.waiting or ACCOUNT_ID not in login.known:
+            login = await with_account_id(txn, login, at, self.methods.get(at.mount.type, NO_HOOKS))
         site = await site_of(txn, at.scope, at.mount)
         login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login, site)
         address = call.request.remote_address

@@ -12,6 +12,7 @@ from holdfast.common import insecure
 from holdfast.core.plugin import Boolean, Duration, Field, IfEmpty, Integer, Login, Text, TokenType
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Pairs, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
+from holdfast.core.plugin.internal.accounts import ACCOUNT_ID, AccountId
 from holdfast.proto.errors import InvalidArgument
 
 _TYPES = {
@@ -112,10 +113,16 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         alias_metadata: Mapping[str, str] | None = None,
         renewal_data: Mapping[str, str] | None = None,
         case_insensitive: bool = False,
+        account_id: AccountId = "",
     ) -> Login:
-        """Return the Login for an authenticated client. bound_cidrs: overrides the stored CIDRs. For the rest, see
-        Login.
+        """Return the Login for an authenticated client.
+
+        bound_cidrs: overrides the stored CIDRs. account_id: spares the core the call of `account_of_login`. For the
+        rest, see Login.
         """
+        known = dict(renewal_data or {})
+        if account_id:
+            known[ACCOUNT_ID] = account_id
         forced, type_ = type_of(self.token_type)
         explicit = forced or self.token_type.startswith("default-")
         return Login(
@@ -126,7 +133,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
             metadata=dict(metadata or {}),
             alias_metadata=None if alias_metadata is None else dict(alias_metadata),
             alias_custom_metadata=dict(self.alias_metadata),
-            known=dict(renewal_data or {}),
+            known=known,
             ttl_s=self.token_ttl,
             max_ttl_s=self.token_max_ttl,
             explicit_max_ttl_s=self.token_explicit_max_ttl,
