@@ -1,6 +1,7 @@
 """All mutants."""
 
 from mutants import (
+    accounts,
     agent,
     authorities,
     azure_guarantees,
@@ -52,6 +53,7 @@ from mutants import (
 from mutants.mutant import Mutant
 
 MUTANTS: tuple[Mutant, ...] = (
+    *accounts.MUTANTS,
     *agent.MUTANTS,
     *elections.MUTANTS,
     *leases.MUTANTS,

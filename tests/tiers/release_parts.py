@@ -103,6 +103,12 @@ GENERATED = {
         f"{_SIMULATE_REPLICATION} --scenario credentials $SEEDS",
         {"SEEDS": 200},
     ),
+    "simulate-accounts": GeneratedTest(
+        "delete, recreate, merge, remove and restore the accounts of each auth method, also through Terraform",
+        f"{_SEEDED_PYTEST} -m exhaustive tests/simulation/test_account_histories.py"
+        " tests/integration/gateways/vault/test_terraform_accounts.py",
+        {"SEEDS": 20},
+    ),
     "simulate-agent": GeneratedTest(
         "break one input of the agent's schedule, in virtual time",
         f"{_SEEDED_PYTEST} tests/property/client/test_agent_schedule.py",
