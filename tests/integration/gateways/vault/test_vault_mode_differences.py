@@ -148,7 +148,7 @@ def test_read_with_a_trailing_slash_after_a_cached_read(api: Api, vault_api: boo
 
 
 @pytest.mark.each_api
-def test_deletion_with_a_trailing_slash(api: Api) -> None:
+def test_deletion_with_a_trailing_slash(api: Api, vault_api: bool) -> None:
     for path in ("secret/data/folder", f"{enable(api, 'kv')}/folder", "cubbyhole/folder"):
         api.write(path, data={"a": "b"})
         assert status(api, "DELETE", f"{path}/") == 400
