@@ -7,7 +7,14 @@ The function reads the previous release's responses.
 The previous release treats the objects of `common/migration/stricter/` as Vault does, so those are checks too.
 """
 
-from holdfast.client.upgrade.changes import accounts, administrators, empty_variables, side_effects, vault_forms
+from holdfast.client.upgrade.changes import (
+    accounts,
+    administrators,
+    empty_variables,
+    removed_people,
+    side_effects,
+    vault_forms,
+)
 from holdfast.client.upgrade.check import Check
 from holdfast.common.migration.stricter import DIFFERENCES
 
@@ -16,6 +23,7 @@ CHANGES = (
     *administrators.CHECKS,
     *side_effects.CHECKS,
     *accounts.CHECKS,
+    *removed_people.CHECKS,
     *vault_forms.CHECKS,
     *empty_variables.CHECKS,
 )
