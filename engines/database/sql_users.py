@@ -100,7 +100,7 @@ class SqlUsers:
         self, config: Config, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
         rendered = {
-            name: Revocation(render_statements(user.statements, _values(name)), user.hosts)
+            name: user._replace(statements=render_statements(user.statements, _values(name)))
             for name, user in users.items()
         }
         return await self._driver.drop(config.target, rendered, until)

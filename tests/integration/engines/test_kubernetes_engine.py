@@ -10,6 +10,7 @@ import jwt
 import pytest
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
+from support.node.removals import remove_holder
 from support.processes.interrupted import check_no_orphaned_credentials
 from support.processes.running import Running, eventually
 from support.samples.kubernetes import RULES
@@ -82,6 +83,9 @@ async def test_existing_service_accounts_and_cluster_role_bindings(kubernetes: K
     written_roles = written(kubernetes, there=there, view={**view, "kubernetes_role_type": "ClusterRole"})
     rig = await mounted_node(KubernetesEngine(), written_roles)
     assert (await rig.ask("update", "kubernetes/creds/there"))["service_account_name"] == "reader"
+    assert [one["path"] for one in await remove_holder(rig, "update", "kubernetes/creds/there")] == [
+        "kubernetes/creds/there"
+    ]
     with pytest.raises(InvalidArgument, match="does not allow this namespace"):
         await rig.ask("update", "kubernetes/creds/view", {"kubernetes_namespace": "default"})
     asked = {"kubernetes_namespace": "shop", "cluster_role_binding": True}

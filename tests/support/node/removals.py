@@ -16,6 +16,17 @@ REMOVAL = "sys/person-removal"
 ADMIN = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }'
 
 
+async def remove_holder(node: CoreNode, operation: str, path: str, data: Any = None) -> list[dict[str, Any]]:
+    """Let a person obtain a lease, remove them, and return what could not be recalled."""
+    await node.ask("update", "sys/policies/acl/admin", {"policy": ADMIN})
+    await node.ask("update", "auth/token/roles/as", {"allowed_entity_aliases": "ann", "allowed_policies": "admin"})
+    token = await node.token_by("auth/token/create/as", {"entity_alias": "ann", "policies": ["admin"]})
+    await node.ask(operation, path, data, token=token)
+    status = await Company(node).remove("ann")
+    assert (status["state"], status["revoked"]["leases"]) == ("complete", 1)
+    return status["not_recalled"]
+
+
 class Company:
     """Each method takes the options of a request, such as `token` and `namespace`."""
 

@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 from support.node.core_node import CoreNode
 from support.node.engines import database_node, read_app_secret, rotation_node
 from support.node.leases import count_lease_records
+from support.node.removals import remove_holder
 from support.servers.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server
 
 from holdfast.core.leases.times import SLOT_S
@@ -290,6 +291,18 @@ async def test_users_are_dropped_without_access_to_the_account_table(server: Mys
         await revoke(rig, lease_id)
     assert not server.users()
     assert "database_sessions_not_terminated" in [line["event"] for line in logs]  # PROCESS is missing too
+
+
+@pytest.mark.parametrize("is_limited", [False, True])
+async def test_removal_lists_the_sessions_that_the_administrator_cannot_see(
+    server: MysqlServer, is_limited: bool
+) -> None:
+    rig = await started(server)
+    if is_limited:
+        await limit_administrator(rig, server)
+    await rig.ask("update", "database/roles/readonly", ROLE)
+    remnants = await remove_holder(rig, "read", "database/creds/readonly")
+    assert [(one["path"], one["expire_time"]) for one in remnants] == [("database/creds/readonly", None)] * is_limited
 
 
 async def test_accounts_that_cannot_be_found_are_not_reported_as_revoked(server: MysqlServer) -> None:

@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Iterator
+from datetime import datetime
 from types import SimpleNamespace
 
 import pytest
@@ -9,6 +10,7 @@ from botocore.exceptions import ClientError
 from support.fakes.aws_cloud import AwsCloud, aws_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
+from support.node.removals import remove_holder
 
 from holdfast.engines.aws import AwsEngine, client
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Overloaded, Unavailable
@@ -53,6 +55,15 @@ async def test_the_mount_limits_sts_credentials_and_the_caller_does_not_name_a_f
     await rig.ask("update", "sys/mounts/aws/tune", {"max_lease_ttl": "10m"})
     with pytest.raises(InvalidArgument, match="max_lease_ttl"):
         await rig.ask("update", "aws/sts/guest")
+
+
+async def test_removal_lists_sts_credentials_with_their_expiry_but_no_iam_user(aws: AwsCloud) -> None:
+    assert await remove_holder(await started(aws), "read", "aws/creds/user") == []
+    node = await started(aws)
+    (remnant,) = await remove_holder(node, "update", "aws/sts/guest", {"ttl": "12h"})
+    assert remnant["path"] == "aws/sts/guest"
+    lifetime = datetime.fromisoformat(remnant["expire_time"]) - node.runtime.now()
+    assert lifetime.total_seconds() == pytest.approx(12 * 3600, abs=60)
 
 
 async def test_a_new_user_that_has_not_propagated_is_completed(aws: AwsCloud) -> None:
