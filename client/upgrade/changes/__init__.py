@@ -13,6 +13,7 @@ from holdfast.client.upgrade.changes import (
     empty_variables,
     removed_people,
     side_effects,
+    trust,
     vault_forms,
 )
 from holdfast.client.upgrade.check import Check
@@ -24,6 +25,7 @@ CHANGES = (
     *side_effects.CHECKS,
     *accounts.CHECKS,
     *removed_people.CHECKS,
+    *trust.CHECKS,
     *vault_forms.CHECKS,
     *empty_variables.CHECKS,
 )
