@@ -60,6 +60,8 @@ class Mount:
     type: str
     records: Records = field(default_factory=dict)
     people: dict[str, Entity] = field(default_factory=dict)
+    vacated: set[str] = field(default_factory=set)
+    """The paths that a KV mount has left, and that were not reused or disabled since."""
 
 
 @dataclass(eq=False, repr=False)

@@ -45,9 +45,9 @@ class Model(Gate):
                 return Path({"read": partial(_mounted, space, kind)})
             case ["sys", "mounts" | "auth" as kind, *names]:
                 at = "/".join([*(["auth"] if kind == "auth" else []), *names, ""])
-                enable, disable = partial(self.enable, space, at, data), partial(space.mounts.pop, at, None)
+                enable, disable = partial(self.enable, space, at, data), partial(_disable, space, at)
                 read = partial(_read, at in space.mounts)
-                operations = {"read": read, "update": enable, "delete": lambda: disable() and None}
+                operations = {"read": read, "update": enable, "delete": disable}
                 return Path(operations, at in space.mounts, kind == "auth", ("type", "options"))
             case ["sys", "remount"]:
                 return Path({"update": partial(self.move, who, space, data)}, sudo=True, takes=("from", "to"))
@@ -97,6 +97,9 @@ class Model(Gate):
         for at, mount in space.mounts.items():
             if f"{path}/".startswith(at):
                 return {"kv": _kv, "notes": _noted}.get(mount.type, _nothing)(mount.records, path[len(at) :], data)
+        if any(f"{path}/".startswith(at) for mount in space.mounts.values() for at in mount.vacated):
+            moved = FailedPrecondition("the secrets are elsewhere")
+            return Path(dict.fromkeys(("read", "list"), dict), takes=None, refusal=moved, otherwise=NotFound)
         return None
 
     # --- mounts
@@ -107,6 +110,7 @@ class Model(Gate):
         if data["type"] not in (METHODS if at.startswith("auth/") else SECRETS):
             raise InvalidArgument("no such engine")
         space.mounts[at] = Mount(data["type"])
+        _release(space, at)
 
     def move(self, who: Token, space: Space, data: dict[str, Any]) -> dict[str, Any]:
         """Everything moves with the mount, and nothing is left at its old path."""
@@ -126,6 +130,9 @@ class Model(Gate):
             space.mounts[old] = mount
             raise
         space.mounts[new] = mount
+        if mount.type == "kv":
+            mount.vacated.add(old)
+        _release(space, new)
         return {"migration_id": ANY}
 
     def check_free(self, space: Space, at: str) -> None:
@@ -336,6 +343,16 @@ def _by_role(role: dict[str, Any], asked: set[str], held: set[str]) -> set[str]:
     if others & forbidden or (allowed and not others <= allowed) or "root" in others - allowed:
         raise PermissionDenied("not by this role")
     return (chosen | {"default"}) - (forbidden & {"default"})
+
+
+def _disable(space: Space, at: str) -> None:
+    if space.mounts.pop(at, None) is None and any(at in mount.vacated for mount in space.mounts.values()):
+        _release(space, at)
+
+
+def _release(space: Space, at: str) -> None:
+    for mount in space.mounts.values():
+        mount.vacated = {old for old in mount.vacated if not old.startswith(at)}
 
 
 def _mounted(space: Space, kind: str) -> set[str]:

@@ -225,7 +225,7 @@ async def test_filtered_mounts_and_namespaces_are_found_and_restored() -> None:
     assert "payments/, team/" in sites.gaps.warning()
     with pytest.raises(FailedPrecondition, match="filter excluded it"):  # not Corruption, which stops the node
         await get(paris, "team/kv/x")
-    with pytest.raises(FailedPrecondition, match="filter excluded it"):
+    with pytest.raises(NotFound, match="filter excluded it"):
         await paris.ask("read", "sys/internal/ui/mounts/team/kv/x")
 
     assert not (await sites.unsent.apply()).skipped
