@@ -433,9 +433,9 @@ async def test_move_keeps_mount_settings_that_override_those_of_the_secret(confi
     rig = await KvNode().bootstrap()
     await rig.write("sys/config/vault-mode", {"enabled": True})
     await rig.write("secret/config", {**config, "delete_version_after": "1h"})
-    await set_level(rig.node, FeatureLevel.V0_9)  # a limit from this level does not override the mount's
+    await set_level(rig, FeatureLevel.V0_9)  # a limit from this level does not override the mount's
     await rig.write("secret/metadata/a", {"max_versions": 2, "delete_version_after": "9h"})
-    await set_level(rig.node, FeatureLevel.V0_10)
+    await set_level(rig, FeatureLevel.V0_10)
     await rig.put("secret/a", "1", "2", "3")
     await move(rig, "secret/a", "other/a")
     await rig.put("other/a", "4")
