@@ -25,6 +25,8 @@ GATED: dict[str, str] = {
     "core.identity.records:Entity.alias_generations": "only copied from `Group.alias_generation`",
     "core.identity.records:Entity.lapsed_groups": "`with_reported_groups` checks the level",
     "core.identity.records:Group.alias_generation": "`with_alias` checks the level",
+    "core.identity_templates:EntityPolicies.restrictions": "only in a batch token, which no node rewrites",
+    "core.identity_templates:Subject.lapsed_groups": "only in a batch token, which no node rewrites",
     "engines.pki.records:CrlSettings.has_unlimited_staleness": "lifts a limit that `find_limit_s` sets only then",
     "engines.pki.role:Role.allows_loopback_ips": "a node that ignores or drops it certifies fewer addresses",
     "engines.pki.revocation.freshness:Heartbeat.has_default_limit": "`find_limit_s` checks the level",
