@@ -197,7 +197,7 @@ async def test_renewal_fails_after_account_or_role_is_removed(setup: Any, monkey
     await person.update_entity(auth, disabled=False)
     operation, path, data = person.removal
     await person.node.ask(operation, f"auth/m/{path}", data)
-    with pytest.raises(FailedPrecondition, match="log in again"):
+    with pytest.raises(Unauthenticated if setup is by_userpass else FailedPrecondition, match="log in again"):
         await person.renew(auth)
 
 
