@@ -171,7 +171,8 @@ async def check_berlin_is_filtered(world: MistakesWorld, primary: Cluster) -> No
     berlin = world.berlin
     assert await world.wait_until(lambda: berlin.upstream is primary and not find_lag(berlin), 30)
     await world.execute(Command(berlin, api_path("secret/first"), operation="read"))
-    with pytest.raises(NotFound):
+    assert await world.wait_until(lambda: berlin.running_node().consensus.replication.shared_writes.reachable, 30)
+    with pytest.raises(FailedPrecondition, match=r"filter.* exclude"):
         await world.execute(Command(berlin, api_path(EXCLUDED), operation="read"))
 
 
