@@ -212,9 +212,7 @@ def _variables(name: str) -> list[str]:
 @_vault_option("dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token.")
 @_vault_option("dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
 @_vault_option("dev-vault-mode", **_ON_BY_DEFAULT, help="With -dev: =false turns Vault mode off.")
-@_vault_option(
-    "dev-strict-rules", **_ON_BY_DEFAULT, help="With -dev: =false selects Vault's rules for lists and templates."
-)
+@_vault_option("dev-strict-rules", **_ON_BY_DEFAULT, help="With -dev: =false selects Vault's rules for lists.")
 @_vault_option("dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @_vault_option(
     "dev-tls-cert-dir",

@@ -141,9 +141,7 @@ class Difference(enum.Enum):
     )
     SNAPSHOT_FILE = Behaviors("`snapshot save`", "replaces an existing file", "needs `-force` for that")
     MONITOR = Behaviors("`monitor`", "exits with 1 after an error", "exits with 2", Scope.ALL_COMMANDS)
-    DEV_SERVER = Behaviors(
-        "`server -dev`", "has Vault's rules for lists and templates", "needs `-dev-strict-rules=false` for that"
-    )
+    DEV_SERVER = Behaviors("`server -dev`", "has Vault's rules for lists", "needs `-dev-strict-rules=false` for that")
 
     MISSING_COMMANDS = Behaviors(
         "other commands",

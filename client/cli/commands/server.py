@@ -46,7 +46,7 @@ from holdfast.common.file_kinds import is_file
 @click.option(
     "--dev-strict-rules/--no-dev-strict-rules",
     default=None,
-    help="With -dev: =false selects Vault's rules for lists and templates.",
+    help="With -dev: =false selects Vault's rules for lists.",
 )
 @click.option("--dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
 @click.option(

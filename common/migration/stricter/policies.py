@@ -159,8 +159,9 @@ def _find_overruled(namespace: _Namespace, denial: PolicyRule, pattern: str) -> 
         is_overruled = intersect(pattern, widest_pattern(grant.rule.pattern)) and not is_exception(grant.shape, pattern)
         if is_overruled and (not is_as_written or priority(grant.shape) > priority(pattern)):
             yield grant
-    if namespace.is_loose and pattern.endswith("/*"):  # Vault prefers a wildcard that matches the folder without "/"
-        folder = pattern.removesuffix("/*")
+    # For a list, Vault prefers a wildcard that matches the folder without "/", unless a rule names the folder.
+    folder = pattern.removesuffix("/*")
+    if namespace.is_loose and folder != pattern and {folder, f"{folder}/"}.isdisjoint(namespace.denials[denial.policy]):
         for grant in namespace.grants(folder, denial.policy):
             has_wildcard = _literal_prefix(grant.shape) != grant.shape
             if "list" in grant.rule.capabilities and has_wildcard and not covers(pattern, f"{grant.shape}/"):

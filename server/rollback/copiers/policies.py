@@ -90,7 +90,7 @@ async def carry_policies(namespace: Area) -> None:
 
 
 async def _report_looser_rules(namespace: Area, policies: dict[str, tuple[str, Sequence[Rule]]]) -> None:
-    """Name the policies that grant more with Vault's rules for lists and templates, unless they did so before."""
+    """Name the policies that grant more with Vault's rules for lists, unless they did so before."""
     if (await read_setting(namespace.run.snapshot.transaction())).loosens_policies:
         return
     changed = {name for name, (text, _) in policies.items() if not is_as_imported(namespace, name, text)}

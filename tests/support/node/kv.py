@@ -31,7 +31,7 @@ def rule(path: str, capabilities: str = ALL, more: str = "") -> str:
 
 def list_rule(path: str, template: str = "{{ .path }}{{ .key }}", capabilities: str = '"list"') -> str:
     """Return a rule with a list filter."""
-    return rule(path, capabilities, f"list_scan_response_keys_filter_path = {json.dumps(template)}")
+    return rule(path, capabilities, template and f"list_scan_response_keys_filter_path = {json.dumps(template)}")
 
 
 class SavedSnapshots:

@@ -16,6 +16,7 @@ POLICIES = {
     "protecting": rule("kept/*", "read delete") + rule("kept/data/keep", "deny"),
     "cleanup": rule("clean/metadata/*", "delete") + rule("clean/data/*", "deny"),
     "lister": rule("e/*", "list") + rule("e/hr/*", "deny"),
+    "corrected": rule("h/*", "list") + rule("h/hr/*", "deny") + rule("h/hr", "deny"),
     "upper": rule("sys/policies/acl/*", "update") + rule("sys/policies/acl/Admin", "deny"),
     "upper-kv": rule("c/data/Admin", "deny"),
     "leases": rule("sys/leases/renew/db/*", "deny"),
@@ -27,4 +28,17 @@ OBJECTS = {
     **{f"sys/mounts/{name}": {"type": "kv", "options": {"version": "2"}} for name in ("c", "short", "kept", "clean")},
     **{f"sys/policies/acl/{name}": {"policy": text} for name, text in POLICIES.items()},
 }
-AFFECTED = {"administrators": []}
+AFFECTED = {
+    "denials": [
+        "sys/policies/acl/lister: line 2 overrules line 1",
+        "sys/policies/acl/mistyped: line 1 overrules line 1 of reader",
+        "sys/policies/acl/overruling: line 2 overrules line 1",
+        "sys/policies/acl/protecting: line 2 keeps line 1 from changing or removing its secrets",
+        "sys/policies/acl/short: line 2 overrules line 1",
+    ],
+    "letter case in policies": ["sys/policies/acl/upper: line 2 also restricts sys/policies/acl/admin"],
+    "rules on leases": ["sys/policies/acl/leases: line 1 also restricts sys/leases/renew"],
+    "empty restrictions": ["sys/policies/acl/empty: line 1 has an empty min_wrapping_ttl"],
+    "slashes in templates": ["sys/policies/acl/by-name: line 1 uses identity.entity.name"],
+    "administrators": [],
+}
