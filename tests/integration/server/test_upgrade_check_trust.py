@@ -30,7 +30,8 @@ def write_group_without_alias(client: Client) -> None:
         group = client.logical.write("identity/group", {"name": name, "type": "external"}).data["id"]
         alias = {"name": name, "mount_accessor": accessor, "canonical_id": group}
         aliases[name] = client.logical.write("identity/group-alias", alias).data["id"]
-    signed = signer.token(sub="ann", groups=[*aliases], exp=int(datetime.now(UTC).timestamp()) + 600)
+    now_s = int(datetime.now(UTC).timestamp())
+    signed = signer.token(sub="ann", groups=[*aliases], iat=now_s, nbf=now_s, exp=now_s + 600)
     client.logical.write("auth/sso/login", {"role": "staff", "jwt": signed})
     client.logical.delete(f"identity/group-alias/id/{aliases['ended']}")
 
@@ -44,12 +45,12 @@ def write_crls(client: Client) -> None:
         client.logical.write("auth/cert/crls/closed", {"url": url, "fail_open": False})
 
 
-def test_a_lost_cloud_identity_fails_the_check_until_the_namespace_is_listed() -> None:
+def test_a_lost_cloud_identity_fails_the_check_until_the_namespace_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     with running_cluster(1, lambda cluster: install(cluster.nodes[0], LAST_RELEASE)) as running:
 
         def check(*flags: str, code: int) -> dict[str, list[str]]:
             command = "operator upgrade-check -format=json"
-            report = json.loads(Holdfast(running)(command, *flags, code=code, AZURE_TENANT_ID="node"))
+            report = json.loads(Holdfast(running)(command, *flags, code=code))
             return {result["area"]: result["outages"] + result["affected"] for result in report["results"]}
 
         running.set_vault_mode(enabled=True)
@@ -64,6 +65,7 @@ def test_a_lost_cloud_identity_fails_the_check_until_the_namespace_is_listed() -
             write_group_without_alias(client)
             write_crls(client)
 
+        monkeypatch.setenv("AZURE_TENANT_ID", "node")
         found = check(code=1)
         assert found["lost cloud identity"] == ["team/aws/"]
         assert found["external groups"] == ["identity/group/name/ended"]
