@@ -6,8 +6,10 @@ import pytest
 from support.node.core_node import CoreNode
 
 from holdfast.auth.approle import ApproleMethod
+from holdfast.auth.aws import AwsMethod
 from holdfast.core.plugin import Texts
 from holdfast.core.request import Response
+from holdfast.engines.kubernetes.manifests import Rules
 from holdfast.engines.ssh.role import CommaList
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -60,6 +62,15 @@ async def test_empty_and_unrelated_parameters_stay_ignored() -> None:
     assert response.warnings == ("Endpoint ignored these unrecognized parameters: [enable_local_secret_ids]",)
 
 
+async def test_a_misspelling_that_hvac_sends_by_itself_stays_ignored() -> None:
+    node = await CoreNode(methods=[AwsMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/aws", {"type": "aws"})
+    assert (
+        "saftey_buffer"
+        in (await write(node, "auth/aws/tidy/identity-whitelist", {"saftey_buffer": "72h"})).warnings[-1]
+    )
+
+
 async def test_logins_renewals_and_revocations_never_fail_over_a_spelling() -> None:
     node = await start()
     await write(node, ROLE, {"token_ttl": "1h"})
@@ -92,3 +103,10 @@ def test_entries_may_contain_brackets_and_quotes(value: Any) -> None:
 
 def test_a_stored_list_with_brackets_stays_readable() -> None:
     assert CommaList("Names.").effective('["a","b"]') == ('["a"', '"b"]')
+
+
+def test_an_unknown_field_of_a_kubernetes_rule_is_rejected() -> None:
+    rules = '{"rules": [{"resources": ["secrets"], "verbs": ["get"], "%s": ["one"]}]}'
+    Rules("Rules.").read(rules % "ResourceNames", "rules")
+    with pytest.raises(InvalidArgument, match="did you mean resourceNames"):
+        Rules("Rules.").read(rules % "resourceName", "rules")
