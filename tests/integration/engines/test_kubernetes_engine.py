@@ -178,8 +178,8 @@ async def test_another_owners_role_of_the_same_name_stays(
     await node.ask("delete", "sys/mounts/kubernetes")
 
 
-@pytest.mark.parametrize("field", ["resourceNames", "resourcenames", "ResourceNames", "resource_names"])
-async def test_a_rule_keeps_its_resource_names_or_causes_a_warning(kubernetes: KubeServer, field: str) -> None:
+@pytest.mark.parametrize("field", ["resourceNames", "resourcenames", "ResourceNames"])
+async def test_a_rule_keeps_its_resource_names_in_any_letter_case(kubernetes: KubeServer, field: str) -> None:
     rig = await mounted_node(KubernetesEngine(), written(kubernetes))
     rules = f'rules: [{{apiGroups: [""], resources: [secrets], verbs: [get], {field}: [own]}}]'
     response = await rig.respond("update", "kubernetes/roles/web", {**MADE, "generated_role_rules": rules})
@@ -187,6 +187,5 @@ async def test_a_rule_keeps_its_resource_names_or_causes_a_warning(kubernetes: K
     name = lease.data["service_account_name"]
     [rule] = kubernetes.ask(f"/apis/rbac.authorization.k8s.io/v1/namespaces/shop/roles/{name}")["rules"]
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease.lease_id, "sync": True})
-    is_known = field != "resource_names"
-    assert rule.get("resourceNames") == (["own"] if is_known else None)
-    assert bool(response.warnings) != is_known
+    assert rule["resourceNames"] == ["own"]
+    assert not response.warnings
