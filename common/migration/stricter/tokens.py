@@ -1,14 +1,32 @@
-"""Token roles and templates through which Vault lets a caller choose more access than was meant."""
+"""Policies, token roles and templates through which Vault lets a caller choose more access than was meant."""
 
 import re
 from collections.abc import Iterator
 
 from holdfast.common.migration.inventory import Inventory
 from holdfast.common.migration.stricter.difference import Difference
+from holdfast.common.migration.stricter.policies import read_rules
+from holdfast.common.policy_patterns import matches
 
 _LOGIN_METADATA = re.compile(r"\{\{\s*identity\.entity\.aliases\.[^.}]+\.metadata\.[^}]+\}\}")
+_CREATION_PATHS = ("auth/token/create", "auth/token/create-orphan")
 _LIMITS = ("token_period", "token_explicit_max_ttl", "token_num_uses")
 _PRINCIPALS = ("allowed_users", "default_user", "allowed_domains")
+
+
+def _find_bound_creators(inventory: Inventory) -> Iterator[str]:
+    """Yield the policies that create tokens without sudo, in the namespaces in which some policy restricts."""
+    for namespace in inventory.namespaces():
+        rules = read_rules(inventory, namespace)
+        if not any(one.rule.is_denial or one.rule.has_constraints for one in rules):
+            continue
+        creators = {
+            one.policy
+            for one in rules
+            if one.rule.capabilities & {"update", "sudo", "deny"} == {"update"}
+            and any(matches(one.rule.pattern, path) for path in _CREATION_PATHS)
+        }
+        yield from (f"{namespace}sys/policies/acl/{name}" for name in sorted(creators))
 
 
 def _find_roles_with_unlimited_batch_tokens(inventory: Inventory) -> Iterator[str]:
@@ -36,6 +54,13 @@ def _find_principal_lists_from_logins(inventory: Inventory) -> Iterator[str]:
 
 
 DIFFERENCES = (
+    Difference(
+        "token creation",
+        _find_bound_creators,
+        "A token that a holder of these policies creates keeps the holder's denials, conditions and CIDRs. If it must"
+        " have more access than its creator, create it from a token role with allowed_policies.",
+        "In Vault, a holder of this policy can shed a denial by creating a token without the denying policy.",
+    ),
     Difference(
         "batch token limits",
         _find_roles_with_unlimited_batch_tokens,

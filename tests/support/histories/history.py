@@ -221,7 +221,7 @@ class History:
         entity = dice.choice(self._entities.existing)
         match dice.randrange(6):
             case 0:
-                self._entities.delete(entity)
+                self._observer.delete_entity(entity)
             case 1:
                 self._products.write("identity/group/name/team", member_entity_ids=entity, policies=dice.policies())
             case _:

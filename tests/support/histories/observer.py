@@ -114,6 +114,15 @@ class Observer:
             limits = responses.map(lambda one: [_normalize(name, one.body["data"].get(name)) for name in changed])
             self._judge.compare_state(request, "limits", limits, ("restricted since",))
 
+    def delete_entity(self, entity: Pair) -> None:
+        """Delete an entity and revoke its tokens. Holdfast would revoke them in the background, and Vault never."""
+        before = list(self._entities.existing)
+        self._entities.delete(entity)
+        deleted = [entity, *(one for one in before if one not in self._entities.existing)]
+        for token in self.tokens:
+            if token.entity.holdfast and token.entity in deleted:
+                self._products.send("POST", "auth/token/revoke", {"token": token.id})
+
     def compare_validity(self, token: Token, request: str, step: Situations) -> None:
         """Compare whether a revocation has ended a token, where that may differ on purpose."""
         if self._judge.differs(request, "revoked tokens", self._look_up(token).map(succeeded), step):
@@ -135,6 +144,8 @@ class Observer:
         self._products.note("compare", token, "from", address)
         for path in SECRETS:
             responses = self._products.send("GET", path, token=token.id, address=address)
+            if succeeded(responses.holdfast) != succeeded(responses.vault):
+                self._compare_lookup(token)  # the last step may have changed its entity's policies
             with contextlib.suppress(Diverged):  # a read changes nothing but the uses, which both products count
                 self._judge.compare_outcome("read", f"GET {path}", responses, _read_situations(token, path))
         is_valid = self._compare_lookup(token)
@@ -190,7 +201,7 @@ class Observer:
     def _discard(self, token: Token) -> None:
         self._products.note("  a listed difference: revoke", token)
         self._products.send("POST", "auth/token/revoke", {"token": token.id})
-        self._entities.delete(token.entity)
+        self.delete_entity(token.entity)
 
 
 def _read_situations(token: Token, path: str) -> Situations:
