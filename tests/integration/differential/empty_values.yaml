@@ -108,6 +108,9 @@ unsampled:
 
 # The cases that have wider effects than the judge allows.
 accepted:
+  - reason: A revocation never fails over a final slash. It revokes the whole folder, which only removes access.
+    parameters: ["sys/*revoke-prefix/* {prefix}", "sys/*revoke-force/* {prefix}"]
+    values: ['""']
   - reason: These routes require their parameter. The empty value clears it, as it does at the role's own route.
     parameters: ["auth/approle/role/{role_name}/token-explicit-max-ttl", "auth/approle/role/{role_name}/token-no-default-policy"]
     values: ['""', "null"]
