@@ -50,7 +50,7 @@ POLICIES = {
         path "{HIDDEN_FOLDER}" {{ capabilities = ["deny"] }}""",
     "own-team": 'path "secret/data/{{identity.entity.metadata.team}}" { capabilities = ["read"] }',
 }
-"""Policies whose meaning depends on `strict_rules`, and one with the recipe's correction."""
+"""Policies that grant more in Vault, and one with the recipe's correction."""
 JOBS = {
     "github-actions": {
         "repository": "acme/shop",
@@ -357,10 +357,9 @@ def test_preview_names_the_policies_that_grant_more(move: Move) -> None:
     assert list_hidden_folder(move.target, "browser") == move.is_vault
     assert read_through_template(move.target) == move.is_vault
     assert not list_hidden_folder(move.target, "corrected")
-    assert re.search(f"policy browser: .*list {HIDDEN_FOLDER}", move.preview)
-    assert "policy own-team: " in move.preview
-    assert not re.search("policy (default|team-shop): ", move.preview)
-    assert not re.search(f"policy corrected: .*list {HIDDEN_FOLDER}", move.preview)
+    named = set(re.findall(r"changed effect .*?sys/policies/acl/([\w-]+)", move.preview))
+    assert named >= {"browser", "own-team"}
+    assert named.isdisjoint({"default", "team-shop", "corrected"})
 
 
 def test_report_is_complete_and_has_no_secret(move: Move) -> None:

@@ -26,7 +26,7 @@ from support.sample_plugins.other_engines import DoorMethod, NotesEngine
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 from holdfast.storage.transaction import Transaction
 
 LIVES = int(os.environ.get("LIVES", "0")) or examples(60)
@@ -157,10 +157,6 @@ class Permissions(RuleBasedStateMachine):
             header = "" if token is None else token.space.path
         entities = [entity.id for space in self.model.spaces.values() for entity in space.entities]
         path = path.replace("{entity}", entities[-1] if entities else "nobody")
-        try:
-            expected = self.model.ask(token, header, operation, path, dict(data))
-        except HoldfastError as refused:
-            expected = type(refused)
         request = self.node.request(
             operation, path, data, namespace=header, token="nobody's" if token is None else token.text
         )
@@ -168,6 +164,11 @@ class Permissions(RuleBasedStateMachine):
             answer = self.run(self.node.core.handle(request))
         except HoldfastError as refused:
             answer = type(refused)
+        self.model.was_move_rejected = answer is FailedPrecondition
+        try:
+            expected = self.model.ask(token, header, operation, path, dict(data))
+        except HoldfastError as refused:
+            expected = type(refused)
         note(f"token {who}: {operation} {header}:{path} {data} -> {answer}, {getattr(answer, 'data', '')}")
         outcome = expected.__name__ if isinstance(expected, type) else "served"
         event(f"{'root' if token and 'root' in token.policies else 'others'}: {outcome}")

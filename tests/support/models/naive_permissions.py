@@ -233,18 +233,22 @@ class Gate:
 
     def rules(self, who: Token) -> Rules:
         """Return the current rules of a token and its entity, with templates expanded."""
-        facts = {} if who.entity is None else {"identity.entity.id": who.entity.id}
-        names = who.policies | (set() if who.entity is None else who.entity.policies)
-        texts = [who.space.policies.get(name, DEFAULT if name == "default" else []) for name in names]
-        every = [{**rule, "path": naive_policy.filled(rule["path"], facts)} for rules in texts for rule in rules]
+        every = [{**rule, "path": naive_policy.filled(rule["path"], _facts(who))} for rule in _written_rules(who)]
         return [rule for rule in every if rule["path"] is not None]
+
+    def denials(self, who: Token) -> Rules:
+        """Return the rules whose denials apply to a token, including those whose template has no value."""
+        unresolved = [one for rule in _written_rules(who) for one in naive_policy.unresolved(rule, _facts(who))]
+        return [*self.rules(who), *unresolved]
 
     def allows(
         self, who: Token, space: Space, operation: str, path: str, data: dict[str, Any], *, sudo: bool = False
     ) -> bool:
         """Return whether the policies allow a request. Their paths are relative to the token's namespace."""
         asked = space.path.removeprefix(who.space.path) + path + ("/" if operation == "list" else "")
-        return "root" in who.policies or naive_policy.allowed(self.rules(who), asked, operation, data, sudo, None)
+        return "root" in who.policies or naive_policy.allowed(
+            self.rules(who), asked, operation, data, sudo, None, denials=self.denials(who)
+        )
 
     def check_allowed(self, *request: Any, sudo: bool = False) -> None:
         """Deny a request that the policies do not allow."""
@@ -279,6 +283,15 @@ class Gate:
         capabilities = {one for rule in rules if rule["path"] == restricting for one in rule["capabilities"]}
         if is_exception or (not only_exceptions and capabilities & {"deny", operation}):
             self.check_allowed(who, space, operation, canonical, data)
+
+
+def _facts(who: Token) -> dict[str, str]:
+    return {} if who.entity is None else {"identity.entity.id": who.entity.id}
+
+
+def _written_rules(who: Token) -> Rules:
+    names = who.policies | (set() if who.entity is None else who.entity.policies)
+    return [rule for name in names for rule in who.space.policies.get(name, DEFAULT if name == "default" else [])]
 
 
 def _refusal(found: Path | None, operation: str, data: dict[str, Any]) -> HoldfastError | None:

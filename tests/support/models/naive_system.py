@@ -3,6 +3,7 @@
 It is written from core/DESIGN.md and Vault's documentation. `naive_permissions.py` handles authorization.
 """
 
+import itertools
 import math
 from collections.abc import Callable
 from functools import partial
@@ -27,6 +28,9 @@ LONGEST_S = 768 * 3600
 ANY = object()
 """A response that the model does not predict."""
 
+_MANAGING_PATHS = ("", "sys/", "sys/mounts/")
+_KEYS = ["/".join(names) for depth in range(4) for names in itertools.product(("x", "y", "kv", "z"), repeat=depth)]
+
 ROLE_MEMBERS = ("allowed_policies", "disallowed_policies", "orphan")
 
 TOKEN_MEMBERS = ("policies", "ttl", "explicit_max_ttl", "num_uses", "no_parent", "type")
@@ -38,6 +42,8 @@ class Model(Gate):
     def __init__(self, now: float, written: dict[str, Rules]) -> None:
         super().__init__(now)
         self.written = written
+        self.was_move_rejected = False
+        """The product's answer to the current request. The model only bounds when a move lifts a restriction."""
 
     def find(self, who: Token, space: Space, path: str, data: dict[str, Any]) -> Path | None:
         match path.split("/"):
@@ -126,7 +132,8 @@ class Model(Gate):
         mount = space.mounts.pop(old)
         try:
             self.check_free(space, new)
-        except AlreadyExists:
+            self.check_restrictions(space, old, new)
+        except AlreadyExists, FailedPrecondition:
             space.mounts[old] = mount
             raise
         space.mounts[new] = mount
@@ -134,6 +141,24 @@ class Model(Gate):
             mount.vacated.add(old)
         _release(space, new)
         return {"migration_id": ANY}
+
+    def check_restrictions(self, space: Space, old: str, new: str) -> None:
+        """A move must be rejected if it lifts a denial, and may be only if a rule other than `*` reaches the mount."""
+        must_reject = may_reject = False
+        for above in (one for one in self.spaces.values() if space.path.startswith(one.path)):
+            base = space.path.removeprefix(above.path)
+            rules = [rule for policy in above.policies.values() for rule in policy]
+            patterns = [_widest(rule) for rule in rules if rule["path"] != "*"]
+            may_reject |= any(_reaches(one, base + before + old) for one in patterns for before in _MANAGING_PATHS)
+            for before, key in itertools.product(_MANAGING_PATHS, _KEYS):
+                source, target = (f"{base}{before}{mount}{key}".removesuffix("/") for mount in (old, new))
+                at_source, at_target = (
+                    [rule for rule in rules if naive_policy.matches(_widest(rule), path)] for path in (source, target)
+                )
+                is_denied = [any("deny" in rule["capabilities"] for rule in found) for found in (at_source, at_target)]
+                must_reject |= is_denied == [True, False] and bool(at_target) and bool(key) != bool(before)
+        if must_reject or (may_reject and self.was_move_rejected):
+            raise FailedPrecondition("the move would lift a restriction")
 
     def check_free(self, space: Space, at: str) -> None:
         """Reject nested mounts."""
@@ -177,8 +202,12 @@ class Model(Gate):
         if "root" in who.policies:
             return {"capabilities": ["root"]}
         asked, rules = space.path.removeprefix(who.space.path) + data["paths"][0], self.rules(who)
-        found = {one for rule in naive_policy.deciding_rules(rules, asked, "list") for one in rule["capabilities"]}
-        return {"capabilities": ["deny"] if "deny" in found or not found else sorted(found)}
+        deciding = naive_policy.deciding_rules(rules, asked, "list")
+        found = {one for rule in deciding for one in rule["capabilities"]}
+        if not found or "deny" in found:
+            return {"capabilities": ["deny"]}
+        is_overruled = naive_policy.is_overruled(self.denials(who), deciding[0]["path"], asked, "list")
+        return {"capabilities": ["deny"] if is_overruled else sorted(found)}
 
     def seen(self, who: Token, space: Space) -> dict[str, set[str]]:
         """The mounts in which a rule may match something."""
@@ -320,6 +349,10 @@ class Model(Gate):
         for child in self.tokens:
             if orphaning and child.parent is token and not child.batch:
                 child.parent = None
+
+
+def _widest(rule: dict[str, Any]) -> str:
+    return rule["path"].replace("{{identity.entity.id}}", "+")
 
 
 def _reaches(pattern: str, mount: str) -> bool:
