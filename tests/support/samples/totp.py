@@ -6,7 +6,7 @@ from cryptography.hazmat.primitives.twofactor.hotp import HOTP
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.core.plugin.conformance.trial import START
 from holdfast.engines.totp import TotpEngine
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 KEY = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
 """The key of the test vectors of RFC 6238."""
@@ -25,6 +25,8 @@ TOTP = Conformance(
         Sample("read", "code/alice", rejected=InvalidArgument),
         Sample("update", "keys/alice", {"generate": True, "issuer": "Acme", "account_name": "alice"}),
         Sample("update", "keys/alice", {"generate": True}, rejected=InvalidArgument),
+        Sample("update", "keys/alice", {"url": URL}, rejected=AlreadyExists),
+        Sample("delete", "keys/alice"),
         Sample("update", "keys/alice", {"url": URL}),
         Sample("update", "keys/bob", {"key": KEY}),
         Sample("read", "keys/alice", answers={"issuer": "Example", "account_name": "alice@example.com", "digits": 8}),

@@ -178,6 +178,7 @@ def test_other_lifetimes_issuers_chains_and_keys_are_differences(rehearsal: Simp
     api.send("DELETE", "ssh/config/ca")
     api.send("POST", "ssh/config/ca", {"key_type": "ed25519"})
     api.send("POST", "transit/keys/hmac/rotate")
+    api.send("DELETE", "totp/keys/ann")
     api.send("POST", "totp/keys/ann", ROLES["totp/keys/ann"])
     api.send("POST", "auth/approle/role/app", {"token_policies": "admin"})
     api.send("POST", "auth/userpass/users/ann", {"token_ttl": "1h"})

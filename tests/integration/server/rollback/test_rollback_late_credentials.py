@@ -41,7 +41,7 @@ class Setting:
 
     def change(self, api: Api, ids: dict[str, str], action: str, number: int) -> None:
         path = self.path.format(**ids)
-        if action == "delete" or (action == "change" and path.endswith("config/ca")):
+        if action == "delete" or (action == "change" and (path.endswith("config/ca") or path.startswith("totp/"))):
             api.call("DELETE", path)
         if action == "change":
             api.write(path, **self.parameters(number, ids))

@@ -145,13 +145,14 @@ _ROTATED_SSH_CA = replace(
     _SSH_CA,
     create=[
         *_SSH_CA.create,
-        read("<mount>/issuer/default"),
+        write("<mount>/issuer/default", issuer_name="first"),
         write("<mount>/roles/r", issuer_ref="<issuer_id>", **SSH_ROLE),
     ],
     rewrite=[
         write("<mount>/issuers/import/next", key_type="ed25519"),
         write("<mount>/config/issuers", default="next"),
     ],
+    remove=[delete("<mount>/issuer/next"), delete("<mount>/issuer/first")],
 )
 _LOGIN = write("<mount>/login/<name>", password="<name>").using(token="")
 _USER = replace(
