@@ -66,6 +66,7 @@ from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
 from holdfast.engines.pki.revocation import crl_copies, crl_signing, crls, ocsp
 from holdfast.engines.pki.revocation import revocation_endpoints as revoking
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 
 _DEFAULT = Text("The id or name of the new default issuer.", refers_to=ISSUER_REFERENCE)
 _ISSUES = Presentation(primary=True, confirm=False)
@@ -277,6 +278,8 @@ async def _save_role(
         new_role = role.with_vault_defaults(new_role, await _issuer_key_type(view, new_role.issuer_ref))
     if data["serial_number_source"] == "" and new_role.serial_number_source != role.JSON_ONLY:
         new_role = msgspec.structs.replace(new_role, serial_number_source="")  # Vault's other spelling of json-csr
+    if new_role.allows_loopback_ips and await view.feature_level() < FeatureLevel.V0_10:
+        new_role = msgspec.structs.replace(new_role, allows_loopback_ips=False)
     check_other_sans(new_role)
     check_key_usage(new_role)
     check_purposes(new_role)

@@ -84,7 +84,7 @@ class Role(Record, frozen=True, kw_only=True):
         ),
     ] = True
     allows_loopback_ips: bool = False
-    """The role was written without `allow_ip_sans`. A release that does not know this field allows no address."""
+    """The role was written without `allow_ip_sans`, at feature level 9 or above."""
     allowed_uri_sans: Annotated[
         tuple[str, ...], _AsWritten("The allowed URI subject alternative names. * matches any characters.")
     ] = ()

@@ -4,10 +4,12 @@ from typing import Any
 
 import pytest
 from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.pki import WEB, issued, pki
 
 from holdfast.engines.pki import engine
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 
 NO_FLAGS = {"server_flag": False, "client_flag": False}
 
@@ -41,6 +43,13 @@ async def test_addresses_beyond_loopback_must_be_allowed(settings: dict[str, Any
     assert len(addresses) == count
     await node.ask("patch", "pki/roles/r", {"ttl": "1h"})
     assert await certified(node) == addresses
+
+
+async def test_loopback_addresses_wait_until_every_node_knows_the_rule() -> None:
+    node = await pki()
+    await set_level(node, FeatureLevel.V0_9)
+    await node.ask("update", "pki/roles/r", WEB)
+    assert await certified(node) == []
 
 
 async def test_a_patch_that_withdraws_any_name_withdraws_the_addresses_that_followed_from_it() -> None:
