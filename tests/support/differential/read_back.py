@@ -81,6 +81,8 @@ class ObjectCases(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The path below the mount that returns the object, if it is not the one that is written."""
     keep: bool = False
     """Whether the object is not deleted between parameters, because a write cannot create it."""
+    write_once: bool = False
+    """Whether only the first write is compared, because Holdfast does not replace the object."""
     base: Json = {}
     """Parameters that every write has."""
     values: Json = {}
@@ -235,6 +237,8 @@ def _compare_parameter(api: Session, path: str, read: str, own: ObjectCases, nam
     if not _write(api, path, setting, name):
         return
     _read(api, read, f"after writing {name}")
+    if own.write_once:
+        return
     if own.base and _write(api, path, omitting, name, optional=True):
         _read(api, read, f"after omitting {name}")
     if _write(api, path, clearing, name, optional=True):

@@ -1,6 +1,7 @@
 mount: totp
 objects:
   keys/sample:
+    write_once: true
     base: {generate: true, issuer: Example, account_name: user}
     values:
       algorithm: SHA256
