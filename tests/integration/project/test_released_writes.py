@@ -13,7 +13,12 @@ from support.released.writes import NodePair, Parameter, Write, node_pair
 
 pytestmark = pytest.mark.slow
 
-EXEMPT: dict[Parameter, str] = {}
+EXEMPT: dict[Parameter, str] = {
+    Parameter(f"sys/{mount}/sample", "allow_slashes_in_identity_templates"): (
+        "it only grants, and its separate record holds the hash of the text, so it lapses if the release changes that"
+    )
+    for mount in ("policies/acl", "policy")
+}
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
 A node of the last release ignores such a parameter, and drops it when it writes the record.
