@@ -20,6 +20,15 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "auth.approle.records:Role.account_id": "records._with_identity compares the level",
+    "auth.aws.role:Role.account_id": "records._with_identity compares the level",
+    "auth.azure.engine:Role.account_id": "records._with_identity compares the level",
+    "auth.cert.bindings:Role.account_id": "records._with_identity compares the level",
+    "auth.common.jwt_claims:Role.account_id": "records._with_identity compares the level",
+    "auth.common.roles:AnyRole.account_id": "records._with_identity compares the level",
+    "auth.gcp.engine:Role.account_id": "records._with_identity compares the level",
+    "auth.kubernetes:Role.account_id": "records._with_identity compares the level",
+    "auth.userpass:_User.account_id": "records._with_identity compares the level",
     "engines.kv.secret:Secret.overrides_max_versions": "records.with_own_limit compares the level",
     "auth.cert.revocation:CrlMetadata.has_explicit_fail_open": "`_check_one` ignores it below the level",
     "core.identity.records:Entity.alias_generations": "only copied from `Group.alias_generation`",
@@ -71,6 +80,7 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "core.tokens.users:_UserRecord",
     "cluster.raft.consensus:PeerProgress",
     "cluster.raft.messages:AppendReply",
     "cluster.raft.messages:FitnessReport",

@@ -121,3 +121,13 @@ def test_a_child_in_another_namespace_cannot_outlive_its_parent() -> None:
     assert list(tokens) == ["s.ada", "s.child.team01"]
     child = tokens["s.child.team01"]
     assert (child["parent"], child["expire_time"], child["explicit_max_ttl"]) == ("s.ada", ISSUED + 600, 600)
+
+
+def test_tokens_of_a_deleted_user_are_not_imported() -> None:
+    vault = vault_with()
+    for name in ("ADA", "gone"):
+        put_token(vault, f"s.of-{name}", 600, path=f"auth/users/login/{name}", meta={"username": name})
+        put_token(vault, f"s.child-{name}", 600, parent=f"s.of-{name}")
+    report, steps = translate(vault)
+    assert sorted(sent(steps, "tokens")) == ["s.ada", "s.child-ADA", "s.of-ADA"]
+    assert [finding.severity for finding in report.findings if "gone" in finding.name] == [Severity.NOTE]
