@@ -33,6 +33,8 @@ unreached:
     parameters: [sys/managed-keys/*]
   - reason: It needs an HSM. An empty value names no managed key, and test_engines_ssh_hsm.py sends a blank one.
     parameters: [ssh/config/ca managed_key_*]
+  - reason: Only the Redis driver accepts them, and the scenarios use PostgreSQL.
+    parameters: ["database/config/{name} tls", "database/config/{name} ca_cert"]
   - reason: It needs a plugin's executable.
     parameters: [sys/plugins/*]
   - reason: The three parameters are the parts of a signed message, which an empty one invalidates.
@@ -206,6 +208,7 @@ unreached_calls:
   - reason: A successful call changes the cluster's members or keys. It is passed to the route that is listed above.
     parameters:
       - JoinService.Redeem
+      - KeysService.GenerateRootCancel
       - KeysService.GenerateRootUpdate
       - KeysService.RekeyRecover
       - KeysService.RekeyUpdate

@@ -16,7 +16,10 @@ objects:
       tls_ca: $CERTIFICATE
       username_template: "{{.RoleName}}-{{unix_time}}"
     values: {plugin_version: ""}
-    skip: {"rotation_[psw]*": Enterprise only}
+    skip:
+      "rotation_[psw]*": Enterprise only
+      tls: &only_redis the PostgreSQL driver rejects a TLS parameter of Redis, which Vault ignores
+      ca_cert: *only_redis
   roles/sample:
     base: {db_name: sample}
     values: {credential_config: {password_policy: strong}, credential_type: rsa_private_key}
