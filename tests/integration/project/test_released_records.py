@@ -37,7 +37,7 @@ GATED: dict[str, str] = {
     "core.identity_templates:EntityPolicies.restrictions": "only in a batch token, which no node rewrites",
     "core.identity_templates:Subject.lapsed_groups": "only in a batch token, which no node rewrites",
     "engines.pki.records:CrlSettings.has_unlimited_staleness": "lifts a limit that `find_limit_s` sets only then",
-    "engines.pki.role:Role.allows_loopback_ips": "a node that ignores or drops it certifies fewer addresses",
+    "engines.pki.role:Role.allows_loopback_ips": "_save_role compares the level",
     "engines.pki.revocation.freshness:Heartbeat.has_default_limit": "`find_limit_s` checks the level",
     "core.identity.deleted_entities:DeletedEntity": "delete_entity compares the level",
     "core.identity.records:Entity.removed": "set only with a RemovedPerson",
