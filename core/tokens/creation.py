@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
-from holdfast.core.identity import entity_of_login, identity_prefix, removed_people
+from holdfast.core.identity import check_login, entity_of_login, identity_prefix
 from holdfast.core.identity.fields import ALIAS_NAME_BYTES_MAX
 from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts, with_token_tuning
@@ -176,7 +176,7 @@ async def _entity_of_alias(ctx: HandlerContext, tree: Transaction, role: TokenRo
     accessor = (await built_in_mounts(tree.view(ctx.scope.shared()), ctx.scope))[TOKEN_PATH].accessor
     identity = tree.view(identity_prefix(ctx.scope))
     login = await with_stored_spelling(identity, accessor, Login(alias=name, case_insensitive=True))
-    await removed_people.check_login(identity, accessor, login)
+    await check_login(identity, accessor, login)
     return await entity_of_login(identity, accessor, login.alias, {}, ctx.now, ctx.random_bytes)
 
 
