@@ -86,6 +86,7 @@ class Token:
     uses: the remaining uses; None for unlimited.
     login: the auth method that issued it.
     role: the token role that created it.
+    creator: the token whose access it cannot exceed, if any.
     text, accessor: as the product returned them.
     """
 
@@ -100,6 +101,7 @@ class Token:
     revoked: bool = False
     login: Mount | None = None
     role: str = ""
+    creator: Token | None = None
     entity: Entity | None = None
     records: Records = field(default_factory=dict)
     text: str = ""
@@ -245,6 +247,8 @@ class Gate:
         self, who: Token, space: Space, operation: str, path: str, data: dict[str, Any], *, sudo: bool = False
     ) -> bool:
         """Return whether the policies allow a request. Their paths are relative to the token's namespace."""
+        if who.creator is not None and not self.allows(who.creator, space, operation, path, data, sudo=sudo):
+            return False
         asked = space.path.removeprefix(who.space.path) + path + ("/" if operation == "list" else "")
         return "root" in who.policies or naive_policy.allowed(
             self.rules(who), asked, operation, data, sudo, None, denials=self.denials(who)
@@ -273,6 +277,8 @@ class Gate:
         """
         if "root" in who.policies:
             return
+        if who.creator is not None:
+            self.check_canonical(who.creator, space, path, operation, canonical, data, only_exceptions=only_exceptions)
         prefix, rules = space.path.removeprefix(who.space.path), self.rules(who)
         patterns = [rule["path"] for rule in rules]
         granting = naive_policy.deciding_pattern(patterns, prefix + path, "update")

@@ -204,6 +204,8 @@ class Model(Gate):
         asked, rules = space.path.removeprefix(who.space.path) + data["paths"][0], self.rules(who)
         deciding = naive_policy.deciding_rules(rules, asked, "list")
         found = {one for rule in deciding for one in rule["capabilities"]}
+        if who.creator is not None and "deny" not in found:
+            found &= set(self.capabilities(who.creator, space, data)["capabilities"])
         if not found or "deny" in found:
             return {"capabilities": ["deny"]}
         is_overruled = naive_policy.is_overruled(self.denials(who), deciding[0]["path"], asked, "list")
@@ -298,7 +300,7 @@ class Model(Gate):
             raise PermissionDenied("needs sudo")
         held = who.policies if space is who.space else set()
         asked = set(data.get("policies", ()))
-        if role.get("allowed_policies") or role.get("disallowed_policies"):
+        if _has_lists(role):
             policies = _by_role(role, asked, held)
         elif not asked <= held and not sudo:
             raise PermissionDenied("more than it has")
@@ -322,6 +324,8 @@ class Model(Gate):
             token.ends = self.now + token.ttl
         if not orphan and space is who.space:
             token.parent, token.entity = who, who.entity
+        if not (sudo or _has_lists(role)):
+            token.creator = _as_of_now(who) if orphan else who
         self.tokens.append(token)
         return token
 
@@ -336,6 +340,8 @@ class Model(Gate):
             raise FailedPrecondition("not renewable")
         if who.role and who.role not in who.space.roles:
             raise FailedPrecondition("its role is gone")
+        if _has_lists(role := who.space.roles.get(who.role, {})) and not _still_gives(role, who.policies):
+            raise FailedPrecondition("its role has lost a policy")
         who.ends = min(self.now + (data.get("increment") or who.ttl), who.longest)
         return ANY
 
@@ -366,6 +372,23 @@ def _read(there: bool) -> Any:
     if not there:
         raise NotFound("nothing there")
     return ANY
+
+
+def _has_lists(role: dict[str, Any]) -> bool:
+    return bool(role.get("allowed_policies") or role.get("disallowed_policies"))
+
+
+def _still_gives(role: dict[str, Any], policies: set[str]) -> bool:
+    try:
+        return policies <= _by_role(role, policies, set())
+    except PermissionDenied:
+        return False
+
+
+def _as_of_now(who: Token) -> Token:
+    """Return a token's access with its entity's present policies, which is what binds an orphan."""
+    entity = who.entity and Entity(who.entity.id, set(who.entity.policies))
+    return Token(who.space, who.policies, entity=entity, creator=who.creator and _as_of_now(who.creator))
 
 
 def _by_role(role: dict[str, Any], asked: set[str], held: set[str]) -> set[str]:
