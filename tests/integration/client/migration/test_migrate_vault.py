@@ -304,6 +304,7 @@ def test_logins_are_withheld_until_their_restrictions_are_copied(moving: Holdfas
         enforcement: "failed",
         "auth/staff/users/amy": "withheld",
         "stale": "failed",
+        "never-matched": "failed",
         "auth/guests/users/bob": "withheld",
     }
     moving("read auth/guests/users/amy")
@@ -313,7 +314,7 @@ def test_logins_are_withheld_until_their_restrictions_are_copied(moving: Holdfas
     moving("write identity/mfa/method/totp method_name=app issuer=company")
     method = moving("read -field=id identity/mfa/method/totp/app")
     moving(f"write {enforcement} mfa_method_ids={method} auth_method_types=userpass")
-    assert run("-exclude=stale", code=0) == {}
+    assert run("-exclude=stale -exclude=never-matched", code=0) == {}
     moving("read auth/staff/users/amy")
 
 
