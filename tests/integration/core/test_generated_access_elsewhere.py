@@ -16,7 +16,7 @@ from support.models.naive_access import Holder, Mode, allows
 from support.processes.running import running_cluster
 from support.released import LAST_RELEASE, install
 
-COUNTS = [6, pytest.param(150, marks=pytest.mark.exhaustive)]
+COUNTS = [6, pytest.param(150, marks=[pytest.mark.exhaustive, pytest.mark.timeout(900)])]
 
 
 class Deployment:
