@@ -285,9 +285,9 @@ class DifferenceSearch:
             yield f"id/{child}"
 
     async def _read(self, state: State, mount: MountRef, path: str) -> bytes | None:
-        """A token counts as deleted once its parent, its prefix or its auth method has ended it."""
-        view = state.draft(mount).view
-        record = await view.get(path)
+        """A token counts as deleted once its parent, its prefix, its user or its auth method has ended it."""
+        record = await state.draft(mount).get(path)
         if record is None or mount.type != TOKEN_STORE:
             return record
+        view = state.begin().view(mount.prefix)  # a draft cannot read the token's user, which is in another mount
         return b"" if await store.is_valid(view, entries.decode(record), self.now, state.uuids) else None
