@@ -33,7 +33,7 @@ _EXEMPT = re.compile(
 
 
 def check_names(
-    data: Mapping[str, Any], declared: Mapping[str, Field], mount: str, pattern: str, *, within: str = ""
+    data: Mapping[Any, Any], declared: Mapping[str, Field], mount: str, pattern: str, *, within: str = ""
 ) -> None:
     """Raise InvalidArgument for an undeclared parameter that has a value and is a misspelling of a real one.
 

@@ -11,6 +11,7 @@ import msgspec
 from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -66,7 +67,6 @@ from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
 from holdfast.engines.pki.revocation import crl_copies, crl_signing, crls, ocsp
 from holdfast.engines.pki.revocation import revocation_endpoints as revoking
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage.feature_level import FeatureLevel
 
 _DEFAULT = Text("The id or name of the new default issuer.", refers_to=ISSUER_REFERENCE)
 _ISSUES = Presentation(primary=True, confirm=False)
