@@ -52,7 +52,7 @@ MUTANTS = (
     Mutant(
         "engines_pki_allows_ip_sans",
         "a certificate names an IP address although its role forbids that",
-        Edit("engines/pki/issuance/name_validation.py", "names", "requested.ips and not role.allow_ip_sans", "False"),
+        Edit("engines/pki/issuance/name_validation.py", "names", "not role.allow_ip_sans", "False"),
         _test("test_engines_restrictions", "pki_request_outside_role_is_rejected"),
     ),
     Mutant(

@@ -39,10 +39,11 @@ async def test_blank_policies_inherit_nothing(route: str, blank: Any) -> None:
         assert bare["policies"] == []
 
 
-@pytest.mark.parametrize("empty", ["", []], ids=repr)
-async def test_empty_policies_still_inherit(empty: Any) -> None:
+async def test_empty_list_of_policies_inherits_and_an_empty_string_is_rejected() -> None:
     node = await CoreNode().bootstrap()
-    assert (await node.auth("auth/token/create", {"policies": empty}))["policies"] == ["root"]
+    assert (await node.auth("auth/token/create", {"policies": []}))["policies"] == ["root"]
+    with pytest.raises(InvalidArgument, match="policies is an empty string"):
+        await node.auth("auth/token/create", {"policies": ""})
 
 
 @pytest.mark.parametrize("parameter", ["allowed_policies", "allowed_policies_glob", "disallowed_policies"])

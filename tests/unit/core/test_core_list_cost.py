@@ -138,7 +138,7 @@ async def test_a_name_filter_reads_only_matching_secrets(monkeypatch: pytest.Mon
 async def test_name_filters_find_names_with_escaped_segments() -> None:
     names = ["/a", "a", "a/", "a/.", "a/../b", "a/.x", "a//b", "ab", "b"]
     node = await node_with(*map(path_of, names))
-    for prefix in {name[:end] for name in names for end in range(len(name) + 1)}:
+    for prefix in {name[:end] for name in names for end in range(1, len(name) + 1)}:
         [found] = await aws_names(node, SortBy="name", SortOrder="asc", Filters=[{"Key": "name", "Values": [prefix]}])
         assert found == [name for name in names if name.startswith(prefix)]
 

@@ -33,7 +33,9 @@ def test_configuration_selects_the_proxy(
     expected: Proxy | None,
     tmp_path: Path,
 ) -> None:
-    config = mock.Mock(outbound_proxy=settings, vault_mode=has_vault_mode, data_dir=str(tmp_path))
+    config = mock.Mock(
+        outbound_proxy=settings, vault_mode=has_vault_mode, data_dir=str(tmp_path), cloud_identity_namespaces=()
+    )
     with (
         mock.patch.dict(os.environ, {"HTTPS_PROXY": variable}, clear=True),
         mock.patch.object(main, "_load", return_value=config),

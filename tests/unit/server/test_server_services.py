@@ -256,13 +256,14 @@ async def test_seal_requires_token_and_blocks_requests() -> None:
             await node.call(node.kv.Get, kv_pb2.GetRequest(path="a"))
         assert (caught.value.reason, caught.value.code) == ("SEALED", grpc.StatusCode.UNAVAILABLE)
         assert caught.value.retry_ms > 0
-        for share in ("", "x" * 2000, "schlüssel"):
+        for share in ("", "x" * 2000):
             with pytest.raises(CallFailed) as caught:
                 await node.call(node.sys.Unseal, sys_pb2.UnsealRequest(share=share))
             assert caught.value.field == "share"
-        with pytest.raises(CallFailed) as caught:
-            await node.call(node.sys.Unseal, sys_pb2.UnsealRequest(share="not-a-share"))
-        assert caught.value.reason == "SHARE_REJECTED"
+        for share in ("not-a-share", "schlüssel"):
+            with pytest.raises(CallFailed) as caught:
+                await node.call(node.sys.Unseal, sys_pb2.UnsealRequest(share=share))
+            assert caught.value.reason == "SHARE_REJECTED"
 
 
 async def test_cluster_unseal_through_unsealed_node_requires_valid_shares() -> None:

@@ -202,7 +202,7 @@ async def test_rule_on_one_name_leaves_the_results_for_other_names_certain(
         await node.ask("update", f"{folder}/{name}")
     denial = f'path "{folder}/Admin" {{ capabilities = ["deny"] }}'
     await put_policy(node, f'path "*" {{ capabilities = ["create", "read", "update", "delete"] }}\n{denial}')
-    for name, expected in {"Admin": "denied", "admin": "unknown", "APP": "allowed", "new": "allowed"}.items():
+    for name, expected in {"Admin": "denied", "admin": "denied", "APP": "allowed", "new": "allowed"}.items():
         assert (await verdict(node, operation, f"{folder}/{name}", policies=["app"], data=data))[0] == expected, name
 
 

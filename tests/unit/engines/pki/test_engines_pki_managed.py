@@ -91,7 +91,7 @@ async def test_deleted_certificate_and_keys_are_purged_after_retention() -> None
     assert await node.ask("read", "pki/managed/deleted/web")
     node.time += 90 * DAY_S
     await work(node)
-    assert len(node.consensus.records) == records + 2  # the cursor of the backfill, and the floor of CRL dates
+    assert len(node.consensus.records) == records + 3  # the backfill's cursor, the CRL floor and the heartbeat
 
 
 async def test_non_exportable_key_cannot_be_read() -> None:

@@ -1,5 +1,6 @@
 """The transform engine, and format-preserving encryption against the published test vectors."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -236,7 +237,8 @@ async def test_deletion_by_value_succeeds_only_if_no_matching_token_remains(monk
 
     for expiration in expirations:
         token = (await encode_all())[expirations.index(expiration)]
-        await made.ask("delete", "transform/tokenized/payments", {"value": CARD, "expiration": expiration})
+        with nullcontext() if expiration else pytest.raises(FailedPrecondition, match="were not deleted"):
+            await made.ask("delete", "transform/tokenized/payments", {"value": CARD, "expiration": expiration})
         assert not await is_valid(token)
     encoded, everything = await encode_all(), {"value": CARD, "expiration": "any"}
     for _ in range(3):

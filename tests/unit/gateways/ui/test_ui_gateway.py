@@ -30,7 +30,7 @@ async def fetch(ui: UiGateway, path: str, method: str = "GET", **headers: str) -
     unused: Any = None
     fields = [(name.replace("_", "-").encode(), value.encode()) for name, value in headers.items()]
     gateways = Gateways(grpc=unused, vault=unused, azure=unused, aws=unused, ui=ui)
-    await gateways({"path": path, "method": method, "headers": fields}, unused, send)
+    await gateways({"path": path, "raw_path": path.encode(), "method": method, "headers": fields}, unused, send)
     start, body = events
     return start["status"], {name.decode(): value.decode() for name, value in start["headers"]}, body["body"]
 

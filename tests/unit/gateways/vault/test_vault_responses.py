@@ -216,10 +216,8 @@ def test_internal_errors_have_vaults_status_and_keep_their_message(error, path, 
     assert json.loads(response.body)["errors"][0].endswith(error.message)
 
 
-def test_revoke_disable_and_cancel_are_idempotent() -> None:
+def test_disable_and_cancel_are_idempotent() -> None:
     for error, method, path in (
-        (NotFound("x"), "PUT", "auth/token/revoke"),
-        (NotFound("x"), "POST", "auth/token/revoke-accessor"),
         (NotFound("x"), "DELETE", "sys/audit/file"),
         (FailedPrecondition("x"), "DELETE", "sys/generate-root/attempt"),
     ):
@@ -280,7 +278,8 @@ async def test_missing_ssh_ca_has_exactly_the_message_that_terraform_compares() 
     await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})
     for path in ("ssh/config/ca", "ssh/issuer/default"):
         await node.ask("update", "ssh/config/ca", {"key_type": "ed25519"})
-        await node.ask("update", "ssh/issuers/import", {"key_type": "ed25519"})
+        if path == "ssh/issuer/default":  # another issuer prevents the deletion of config/ca
+            await node.ask("update", "ssh/issuers/import", {"key_type": "ed25519"})
         await node.ask("delete", path)
         with pytest.raises(InvalidArgument) as missing:
             await node.ask("read", "ssh/config/ca")

@@ -125,7 +125,7 @@ async def test_submitted_shares_do_not_survive_leader_change() -> None:
 
 @pytest.mark.parametrize(
     ("nonce", "share", "field"),
-    [("", "hfs1.x", "nonce"), ("a b", "hfs1.x", "nonce"), ("00", "", "share"), ("00", "é", "share")],
+    [("", "hfs1.x", "nonce"), ("a b", "hfs1.x", "nonce"), ("00", "", "share")],
 )
 async def test_malformed_share_or_nonce_is_rejected(nonce: str, share: str, field: str) -> None:
     async with serving_node() as node:

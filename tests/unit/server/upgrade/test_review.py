@@ -36,6 +36,7 @@ def test_review_of_vault_hcl_creates_no_file(tmp_path: Path) -> None:
         "node_id": "n1",
         "cluster_address": "127.0.0.1:2",
         "audit": {"file/": "", "vault/": ""},
+        "cloud_identity_namespaces": (),
     }
     assert list(tmp_path.iterdir()) == [file]
 
