@@ -144,7 +144,7 @@ CHANGES: Sequence[Change] = (
         "KV settings",
         "A secret's own `max_versions` and `delete_version_after` override the mount's.",
         "The shorter `delete_version_after` applies. So does the higher `max_versions`, if the secret's own was"
-        " imported from a Vault snapshot, or written below feature level 9.",
+        " imported from a Vault snapshot, or written by an earlier release.",
         ALL_APIS,
     ),
     Change(
