@@ -133,9 +133,10 @@ class SavedCluster:
         return Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
 
 
-def cut_over(vault: RaftVault, running: Running, file: Path, code: int = 0) -> None:
-    """Import a Vault into a cluster, stop it, and activate the cluster."""
-    holdfast = Holdfast(running)
-    holdfast("migrate vault-snapshot", str(vault.save_snapshot(file)), stdin="\n".join(vault.keys[:2]), code=code)
+def cut_over(vault: RaftVault, running: Running, file: Path, code: int = 0) -> str:
+    """Import a Vault into a cluster, stop it, and activate the cluster. Return the import's report."""
+    holdfast, snapshot = Holdfast(running), str(vault.save_snapshot(file))
+    report = holdfast("migrate vault-snapshot", snapshot, stdin="\n".join(vault.keys[:2]), code=code)
     vault.stop()
     holdfast("migrate activate -yes -accept-withheld")
+    return report

@@ -51,6 +51,8 @@ def fill_vault(vault: RaftVault) -> dict[str, Any]:
         vault.write(f"transit/keys/{name}")
     for name in ("read", "timed", "dropped"):
         vault.write(f"sys/policies/acl/{name}", policy=READ_ALL)
+    overruled = 'path "a/shop/*" { capabilities = ["read"] }\npath "a/+/prod/*" { capabilities = ["deny"] }'
+    vault.write("sys/policies/acl/overruled", policy=overruled)
     mssql = {"plugin_name": "mssql-database-plugin", "connection_url": "sqlserver://127.0.0.1:1"}
     vault.write("database/config/mssql", **mssql, verify_connection=False)
     vault.write("ldap/config", **LDAP)
@@ -151,7 +153,7 @@ def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Returned]:
     seal = {"providers": {"age": {"type": "age", "identity_file": str(identity)}}}
     with raft_vault() as vault, running_cluster(1, configured(seal=seal)) as running:
         held, holdfast = fill_vault(vault), Holdfast(running)
-        cut_over(vault, running, folder / "vault.snap", code=3)
+        held["import"] = cut_over(vault, running, folder / "vault.snap", code=3)
         holdfast("operator seal-provider add -type=age -name=age")
         other = SavedCluster.of(running, folder / "other.hfsnap")
         with contextlib.closing(Api.of_cluster(running)) as cluster:
@@ -178,6 +180,14 @@ def test_the_preview_names_the_deletions_and_restrictions_of_the_rollback(return
         }
 
     assert summary(returned.preview) == summary(returned.report)
+
+
+def test_both_directions_name_a_policy_whose_effect_changes(returned: Returned) -> None:
+    kind, path, detail = "changed effect (denials)", "sys/policies/acl/overruled", "line 2 overrules line 1."
+    assert f"{kind} {path}: {detail} A token with both rules is denied more" in returned.held["import"]
+    assert returned.reason(kind, path).startswith(f"note: {detail} Vault applies the grant")
+    assert "unknown effect" not in returned.held["import"]
+    assert [item for item in returned.report.findings if item.kind == "unknown effect"] == []
 
 
 def test_deletions_are_applied_to_vault(returned: Returned) -> None:
