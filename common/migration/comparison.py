@@ -31,6 +31,9 @@ _IGNORED: Mapping[str, Sequence[str]] = {
     "transit/keys/*": ("name", "backup_info", "restore_info"),  # the key's history
 }
 
+_APPLIED_DEFAULTS: Mapping[str, Data] = {"pki/config/crl": {"max_staleness": 24 * 3600}}
+"""What a read returns for settings that Vault lacks, and whose declaration has no default."""
+
 _DEPRECATED = ("policies", "bound_cidrs", "num_uses", "ttl", "max_ttl", "period", "explicit_max_ttl")
 """Older names of the `token_*` parameters. Each applies unless the current one is set."""
 
@@ -107,7 +110,8 @@ class Schema:
 
     def list_defaults(self, name: str) -> list[Any]:
         """Return the values, other than an empty one, that a parameter can have without being written."""
-        return [table[name] for table in (DEFAULTS.get(self.route, {}), implied_values(self.route)) if name in table]
+        tables = (DEFAULTS.get(self.route, {}), _APPLIED_DEFAULTS.get(self.route, {}), implied_values(self.route))
+        return [table[name] for table in tables if name in table]
 
     def is_unset(self, name: str, value: Any) -> bool:
         """Return whether a property has a value that it can have without being written."""

@@ -37,7 +37,7 @@ CREDENTIALS = {
 
 NOT_COMPARED = {
     # Inputs that a read does not return, or returns in another form.
-    "auth/cert/crls/*": "crl fail_open url",
+    "auth/cert/crls/*": "crl url",
     "ldap/static-role/*": "skip_import_rotation",
     "pki/config/auto-tidy": "tidy_revocation_list",
     "ssh/config/ca": "generate_signing_key key_bits key_type managed_key_id managed_key_name",
