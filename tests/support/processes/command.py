@@ -96,7 +96,8 @@ class Holdfast:
 
     def run(self, line: str, *words: str, stdin: str = "", **environment: str) -> CommandResult:
         """Run a command without checking its exit code."""
-        return run_cli(self._environment | environment, self._home, line, *words, stdin=stdin)
+        variables = {name: value for name, value in (self._environment | environment).items() if value}
+        return run_cli(variables, self._home, line, *words, stdin=stdin)
 
     def __call__(self, line: str, *words: str, code: int = 0, stdin: str = "", **environment: str) -> str:
         """Run a command, assert its exit code, and return its output or else its standard error."""
