@@ -119,8 +119,7 @@ def finish_import(client: Client, report: Report) -> None:
 def _store_findings(client: Client, report: Report) -> None:
     findings = [
         {name: value[:_FINDING_CHARS_MAX] for name, value in finding.as_json().items()}
-        for finding in report.findings
-        if finding.severity is not Severity.NOTE
+        for finding in report.select_absences()
     ]
     for page, start in enumerate(range(0, max(1, len(findings)), _FINDINGS_PER_PAGE)):
         end = start + _FINDINGS_PER_PAGE

@@ -6,7 +6,10 @@ from dataclasses import dataclass, field
 from holdfast.common.migration.findings import Finding, Severity
 from holdfast.common.migration.versions import Version
 
-__all__ = ["Finding", "Report", "Severity"]
+__all__ = ["ENDED_TOKEN", "Finding", "Report", "Severity"]
+
+ENDED_TOKEN = "ended token"  # noqa: S105
+"""The kind of the note about a token that is valid in Vault, but ends with the import because its user was deleted."""
 
 
 @dataclass
@@ -36,6 +39,10 @@ class Report:
     def has_failed(self, kind: str, name: str) -> bool:
         """Return whether an object was left out or withheld."""
         return (kind, name) in self._failed
+
+    def select_absences(self) -> list[Finding]:
+        """Return the findings that tell a verification or a rollback why the cluster differs from Vault."""
+        return [item for item in self.findings if item.severity is not Severity.NOTE or item.kind == ENDED_TOKEN]
 
     def select(self, severity: Severity) -> list[Finding]:
         """Return the findings of one severity."""

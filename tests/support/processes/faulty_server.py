@@ -4,7 +4,7 @@ import sys
 
 from holdfast.core import identity_templates as templates
 from holdfast.core.mounts import vault_rights
-from holdfast.core.tokens import engine
+from holdfast.core.tokens import renewal
 from holdfast.server.main import main
 
 
@@ -22,7 +22,7 @@ FAULTS = {
     "sudo": lambda: _drop_rights("sys", "auth/token"),
     "existence-check": lambda: _drop_rights("database"),
     "template-value": lambda: _replace(templates, "_is_safe", lambda value, slashes: "-repo" not in value),
-    "renewal-policies": lambda: _replace(engine, "_VAULT_IGNORES_POLICY_CHANGES", frozenset()),
+    "renewal-policies": lambda: _replace(renewal, "_VAULT_IGNORES_POLICY_CHANGES", frozenset()),
 }
 
 if __name__ == "__main__":

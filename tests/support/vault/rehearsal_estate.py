@@ -111,7 +111,7 @@ def _change_roles_after_logins(vault: RaftVault) -> list[dict[str, Any]]:
     for folder in ("auth/approle/role", "auth/userpass/users"):
         vault.write(f"{folder}/changed", token_policies="app,backup")
         vault.call("DELETE", f"{folder}/deleted")
-    vault.write("auth/token/roles/changed", allowed_policies="backup")
+    vault.write("auth/token/roles/changed", allowed_policies="app,backup")
     vault.call("DELETE", "auth/token/roles/deleted")
     return tokens
 
@@ -136,6 +136,7 @@ def _add_awkward_objects(vault: RaftVault) -> None:
     vault.write("sys/policies/acl/team", policy=rule("kv/{{identity.entity.metadata.team}}/*", "read"))
     vault.write("identity/entity", name=MARKUP, metadata={"team": "+"})
     vault.write("identity/entity", name="ordinary", metadata={"team": "web"})
+    vault.write("auth/token/roles/changed", allowed_policies="backup")  # only Vault still renews the role's token
 
 
 @contextlib.contextmanager

@@ -18,6 +18,7 @@ from holdfast.client.migration.snapshot.errors import (
 )
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.records import Records, parse_json
+from holdfast.client.migration.snapshot.report import ENDED_TOKEN
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators import identity
 from holdfast.client.migration.snapshot.translators.auth.common import copy_token_parameters, unix_time
@@ -86,8 +87,9 @@ class _Tokens:
         self._cubbyhole_mounts = scope.namespace.find_mounts("mounts", "cubbyhole")
         self._is_identity_incomplete = identity.is_incomplete(scope)
         self._valid: dict[str, _Summary] = {}
-        # These two cover the parent namespaces too. `_imported` maps an ID to the token's effective expiration.
+        # These three cover the parent namespaces too. `_imported` maps an ID to the token's effective expiration.
         self._withheld: set[str] = scope.shared.setdefault("withheld tokens", set())
+        self._ended: set[str] = scope.shared.setdefault("ended tokens", set())
         self._imported: dict[str, float] = scope.shared.setdefault("tokens", {})
 
     def translate(self) -> Iterator[Step]:
@@ -140,7 +142,7 @@ class _Tokens:
     def _children(self) -> _Items:
         """Yield the tokens whose ancestors are all valid."""
         for token_id, token in self._valid.items():
-            if not token.parent or (expires := self._effective_expiration(token)) is None:
+            if not token.parent or (expires := self._effective_expiration(token_id, token)) is None:
                 if self._scope.has_failed(_TOKEN, token.name):
                     self._withheld.add(token_id)  # so that its leases are not revoked
                 continue
@@ -151,7 +153,7 @@ class _Tokens:
                 self._limit_to_parent(token, item)
             yield token.name, item
 
-    def _effective_expiration(self, token: _Summary) -> float | None:
+    def _effective_expiration(self, token_id: str, token: _Summary) -> float | None:
         """Return the earliest expiration of a token and its ancestors, or None if one of them is not imported."""
         expires, parent = token.expires, token.parent
         for _ in range(_ANCESTORS_MAX):
@@ -162,9 +164,15 @@ class _Tokens:
             self._scope.leave_out(_TOKEN, token.name, f"it has over {_ANCESTORS_MAX} ancestors")
         elif parent in self._withheld:
             self._scope.withhold(_TOKEN, token.name, "one of its ancestors was not imported")
+        elif parent in self._ended:
+            self._end(token_id, token.name, "it descends from the token of a deleted user, so it ends with its leases")
         elif not parent or parent in self._imported:
             return min(expires, self._imported.get(parent, _NEVER))
         return None
+
+    def _end(self, token_id: str, name: str, reason: str) -> None:
+        self._ended.add(token_id)
+        self._scope.note(ENDED_TOKEN, name, reason)
 
     def _limit_to_parent(self, token: _Summary, item: dict[str, Any]) -> None:
         """Make a token expire with its parent in another namespace, which the cluster does not check per request."""
@@ -185,7 +193,7 @@ class _Tokens:
             return None
         if any(logins.is_of_deleted_user(stored) for logins in self._logins):
             name = f"{stored['path']} (accessor {stored.get('accessor')})"
-            self._scope.note(_TOKEN, name, "its user was deleted, so it ends with its child tokens and leases")
+            self._end(stored["id"], name, "its user was deleted, so it ends with its child tokens and leases")
             return None
         names = fields.take("display_name"), fields.take("DisplayName")
         times = fields.take("creation_time"), fields.take("CreationTime"), unix_time(lease.get("issue_time"))

@@ -153,9 +153,14 @@ def test_predicted_renewals_equal_those_of_vault(vault: Estate) -> None:
     assert set(vault.renewed_by_vault.values()) == {True, False}
 
 
-def test_plugin_mount_and_unsafe_template_value_are_reported(awkward: Rehearsal) -> None:
+def test_plugin_mount_narrowed_role_and_unsafe_template_value_are_reported(awkward: Rehearsal) -> None:
     assert awkward.ended.code == 3
-    assert {item["subject"] for item in awkward.select("difference")} == {"mount nomad/", "policy huge", "policy team"}
+    assert {item["subject"] for item in awkward.select("difference")} == {
+        "mount nomad/",
+        "policy huge",
+        "policy team",
+        "tokens of auth/token/ (changed)",
+    }
     assert "nomad/" in {item["subject"] for item in awkward.select("unverified", "mounts")}
     [template] = awkward.select("difference", "templates")
     assert (template["count"], template["examples"][0].startswith(MARKUP)) == (1, True)

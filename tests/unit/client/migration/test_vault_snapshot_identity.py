@@ -9,6 +9,7 @@ from support.inputs.generated_snapshots import translate
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, encode_message
 from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.snapshot.scope import Step
+from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.proto.errors import InvalidArgument
 
 ISSUED = 4_000_000_000
@@ -130,4 +131,7 @@ def test_tokens_of_a_deleted_user_are_not_imported() -> None:
         put_token(vault, f"s.child-{name}", 600, parent=f"s.of-{name}")
     report, steps = translate(vault)
     assert sorted(sent(steps, "tokens")) == ["s.ada", "s.child-ADA", "s.of-ADA"]
-    assert [finding.severity for finding in report.findings if "gone" in finding.name] == [Severity.NOTE]
+    assert [finding.severity for finding in report.findings if "gone" in finding.name] == [Severity.NOTE] * 2
+    reported = ReportedObjects(report.select_absences())
+    accessors = ("xof-gone", "xchild-gone", "xof-ADA", "xchild-ADA")
+    assert [name for name in accessors if reported.explains_absence("token", [name])] == ["xof-gone", "xchild-gone"]
