@@ -2,6 +2,7 @@
 # ruff: noqa: N802 - method names are the protocol's
 
 import base64
+import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -9,15 +10,17 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, parse_object, request_bytes_max
-from holdfast.core.request import Operation, Request, Response
+from holdfast.core.request import Consistency, Operation, Request, Response
 from holdfast.gateways.common.bodies import Authenticate, BodyParser
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.encoding import encode_data, is_expensive
+from holdfast.gateways.common.stray_slashes import TOLERANT_WRITES, Resolve, resolve_built_in
 from holdfast.gateways.common.validation import check_logical_path
 from holdfast.gateways.grpc.rpc import wrapping_rpc
 from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.v1 import logical_pb2 as pb
 
+_EMPTY_SEGMENTS = re.compile("//+")
 _OPERATIONS = {
     pb.OPERATION_READ: Operation.READ,
     pb.OPERATION_WRITE: Operation.UPDATE,
@@ -28,10 +31,16 @@ _OPERATIONS = {
 
 
 class LogicalService:
-    """Passes requests to core unchanged."""
+    """Passes requests to core unchanged, apart from the stray slashes of `TOLERANT_WRITES`."""
 
-    def __init__(self, handle: Callable[[Request], Awaitable[Response]], authenticate: Authenticate) -> None:
+    def __init__(
+        self,
+        handle: Callable[[Request], Awaitable[Response]],
+        authenticate: Authenticate,
+        resolve: Resolve = resolve_built_in,
+    ) -> None:
         self._handle = handle
+        self._resolve = resolve
         self._bodies = BodyParser(authenticate)
 
     @wrapping_rpc
@@ -39,7 +48,10 @@ class LogicalService:
         operation = _OPERATIONS.get(message.operation)
         if operation is None:
             raise InvalidArgument("operation must be READ, WRITE, PATCH, DELETE or LIST", field="operation")
-        path = check_logical_path(message.path)
+        path = message.path
+        if operation.writes and "//" in f"/{path}/":
+            path = await self._clean_if_tolerated(call.namespace, path)
+        check_logical_path(path)
         if operation is Operation.LIST:
             path = path.removesuffix("/")
         elif path.endswith("/"):
@@ -50,7 +62,7 @@ class LogicalService:
             request = msgspec.structs.replace(request, ignore_unknown=True)
         if message.keep_restrictions and operation.writes:
             request = msgspec.structs.replace(request, keeps_restrictions=True)
-        if message.has_final_slash and operation.writes:
+        if operation.writes and (message.has_final_slash or message.path.endswith("/")):
             request = msgspec.structs.replace(request, has_final_slash=True)
         response = await self._handle(request)
         return pb.ExecuteResponse(
@@ -63,6 +75,11 @@ class LogicalService:
             renewable=response.renewable,
             wrap_info=b"" if response.wrap_info is None else dumps(response.wrap_info).encode(),
         )
+
+    async def _clean_if_tolerated(self, namespace: str, path: str) -> str:
+        """Return the path without its empty segments if it is one of `TOLERANT_WRITES`, and otherwise unchanged."""
+        clean = check_logical_path(_EMPTY_SEGMENTS.sub("/", path).strip("/"))
+        return clean if await self._resolve(namespace, clean, Consistency.STALE) in TOLERANT_WRITES else path
 
 
 def _data(response: Response) -> bytes:

@@ -11,7 +11,7 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.core.mounts import read_forms
-from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.reads.cache_check import CACHE_CHECK
 from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send, wants_upgrade
@@ -23,6 +23,7 @@ from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
+from holdfast.gateways.common.stray_slashes import TOLERANT_WRITES, Resolve, resolve_built_in
 from holdfast.gateways.vault import proxy_cache
 from holdfast.gateways.vault.adaptations import adapt_response
 from holdfast.gateways.vault.conditional import ServedBodies, is_conditional
@@ -67,20 +68,6 @@ HELP_PATH = "sys/internal/help/"
 
 _READING = ("GET", "HEAD", "LIST", "SCAN")
 _LOGIN = Routes("auth/*: login")
-_REDIRECTED_WRITES = Routes(
-    "sys: seal leases/revoke leases/revoke/{id...} revoke revoke/{id...}",
-    "sys: leases/revoke-prefix/{prefix...} leases/revoke-force/{prefix...}",
-    "sys: revoke-prefix/{prefix...} revoke-force/{prefix...}",
-    "sys: leases/renew leases/renew/{id...} renew renew/{id...} mfa/validate",
-    "auth/token: revoke revoke-self revoke-accessor revoke-orphan renew renew-self renew-accessor",
-    "auth/approle: login role/{name}/secret-id/destroy role/{name}/secret-id-accessor/destroy",
-    "auth/*: login login/{name}",
-    "auth/ldap: login/{name}",
-    "auth/radius: login login/{name}",
-    "auth/userpass: login/{name}",
-    "pki: revoke revoke-with-key",
-)
-"""A revocation, a seal, a login or a renewal must not fail because its path has an empty segment."""
 _ACME_NONCE = Routes("pki: acme/new-nonce {directory...}/acme/new-nonce")
 
 _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader", "sys/init"))
@@ -92,10 +79,6 @@ _PROBE_BYTES_MAX = 8 * 1024
 
 _BODY_BYTES_MAX = {**dict.fromkeys(_UNCOUNTED, _PROBE_BYTES_MAX), "sys/init": UNAUTHENTICATED_BYTES_MAX}
 """The paths with a lower limit than RECEIVED_BYTES_MAX. `sys/init` takes an OpenPGP key for each share."""
-
-
-async def _resolve_built_in(namespace: str, path: str, _consistency: Consistency) -> ResolvedRoute:
-    return resolve_route(namespace, path)
 
 
 async def _knows_no_token(_token: str, _remote_address: str) -> bool:
@@ -118,7 +101,7 @@ class VaultGateway:
         authenticate: Authenticate,
         snapshots: SnapshotStreams,
         leader_address: Callable[[], str],
-        resolve: Callable[[str, str, Consistency], Awaitable[ResolvedRoute]] = _resolve_built_in,
+        resolve: Resolve = resolve_built_in,
         events: EventStreams | None = None,
         has_unlimited_uses: Callable[[str, str], Awaitable[bool]] = _knows_no_token,
     ) -> None:
@@ -213,9 +196,7 @@ class VaultGateway:
         """
         if method in _READING:
             return True
-        return (
-            await self._resolve(headers.get("namespace", ""), path_of(clean), Consistency.STALE) in _REDIRECTED_WRITES
-        )
+        return await self._resolve(headers.get("namespace", ""), path_of(clean), Consistency.STALE) in TOLERANT_WRITES
 
     async def _subscribe(
         self, events: EventStreams, parsed: VaultRequest, source: tuple[Scope, Mapping[str, str]], socket: WebSocket

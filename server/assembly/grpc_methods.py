@@ -37,7 +37,7 @@ def build_grpc_methods(
     return services.methods(
         {
             "KvService": KvService(handle, core.authenticate, core.read_all, watches),
-            "LogicalService": LogicalService(handle, core.authenticate),
+            "LogicalService": LogicalService(handle, core.authenticate, core.inspector.resolve),
             "RaftService": RaftService(handle),
             "JoinService": JoinService(handle, joining.api_ca),
             "SnapshotService": SnapshotService(handle, snapshots),

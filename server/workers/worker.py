@@ -168,7 +168,7 @@ class Worker:
             **methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], kv),
             **methods_of(
                 logical_pb2.DESCRIPTOR.services_by_name["LogicalService"],
-                LogicalService(core.handle, core.main.authenticate),
+                LogicalService(core.handle, core.main.authenticate, core.inspector.resolve),
             ),
         }
         self._methods = {path: method for path, method in methods.items() if method.entry.stream_s is None}

@@ -178,6 +178,17 @@ def test_renewal_and_login_succeed_despite_stray_slashes(site: Site, path: str) 
         assert run(f"write {path} {'='.join(*body.items())}").code == 0
 
 
+def test_grpc_tolerates_stray_slashes_only_where_http_does(site: Site) -> None:
+    with site.running.client() as client:
+        token = client.logical.write("auth/userpass//login/amy", {"password": "p"}).auth["client_token"]
+        assert client.logical.write("auth//token/renew", {"token": token}).auth
+        client.logical.write(f"sys/leases/revoke-prefix//{LOGINS}/", {})
+        assert not site.is_valid(token)
+        for path in ("auth/token//create", "secret/data//login", "sys/leases//revoke-prefix//"):
+            with pytest.raises(errors.InvalidArgument, match="//"):
+                client.logical.write(path, {})
+
+
 @pytest.mark.parametrize(
     "line",
     [
