@@ -43,6 +43,8 @@ class ClusterRole:
     """Given the age of a retry in milliseconds, raises if the outcome of the first attempt may have been lost."""
     primary: Primary | None = None
     """None unless the cluster is a performance secondary."""
+    gaps: frozenset[bytes] = frozenset()
+    """The physical prefixes of the mounts that a filtered secondary had no data for when it was promoted."""
     own_state: object = None
     """Only for comparison. It stays equal when nothing changed but what this cluster knows about the others."""
 

@@ -71,6 +71,7 @@ class SecondaryWrites:
         requires catching up, because clients take it as proof that there is nothing left to delete.
         """
         if isinstance(error, NotFound) and not admitted.context.operation.writes:
+            await self._check_not_lost_in_promotion(admitted)
             await self._confirm_missing_secret(write, admitted)
         if self.primary is None or admitted.is_public or not _needs_confirmation(write, admitted):
             return
@@ -78,6 +79,18 @@ class SecondaryWrites:
             return
         if self.primary.reachable or isinstance(error, NotFound):
             await self._catch_up(write)
+
+    async def _check_not_lost_in_promotion(self, admitted: Admitted) -> None:
+        """Raise if a read is in a KV mount that has had no data since a filtered secondary was promoted."""
+        gaps, txn, route = self.role().gaps, admitted.target.txn, admitted.route
+        if not gaps or route.mount is None or route.mount.unused or txn.physical(route.view_prefix) not in gaps:
+            return
+        if await may_be_excluded(txn, route):
+            raise gone(
+                "the promoted cluster had no data for this mount, which its paths filter may have excluded: run"
+                " `holdfast operator replication unsent apply` at the old primary. If the mount is meant to be empty,"
+                " write a secret to it"
+            )
 
     async def _confirm_missing_secret(self, write: Write, admitted: Admitted) -> None:
         """Raise unless a read found nothing because nothing exists. Only the primary knows what a filter excludes."""

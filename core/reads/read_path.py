@@ -250,8 +250,9 @@ class ReadPath:
         try:
             response = await _run_read(admitted)
         except NotFound:
-            may_be_secondary = call.is_remote or self.intake.role().is_secondary  # a worker does not know the role
-            if may_be_secondary and await may_be_excluded(txn, admitted.route):
+            # A worker does not know the role.
+            may_be_filtered = call.is_remote or (role := self.intake.role()).is_secondary or bool(role.gaps)
+            if may_be_filtered and await may_be_excluded(txn, admitted.route):
                 raise MustWrite from None  # only the leader can ask the primary
             raise
         if account is not None and (size := txn.held_bytes) > SMALL_BYTES:

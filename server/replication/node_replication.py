@@ -264,10 +264,16 @@ class NodeReplication(Replication):
                 check_tokens=None if check_serving is None else self.check_whole,
                 check_retry=None if state_tracker.current is None else self.check_retry,
                 primary=route_writes(self, proposing),
+                gaps=_find_promotion_gaps(state_tracker.current),
                 own_state=_without_other_clusters(state_tracker.current),
             ),
         )
         self._on_role_change(before, self.role)
+
+
+def _find_promotion_gaps(state: ReplicationState | None) -> frozenset[bytes]:
+    epochs = () if state is None else state.shared_epochs
+    return frozenset(gap for epoch in epochs if epoch.promotion is not None for gap in epoch.promotion.gaps)
 
 
 def _without_other_clusters(state: ReplicationState | None) -> ReplicationState | None:

@@ -125,6 +125,30 @@ def test_performance_secondary_uses_own_tokens_and_forwards_writes(
         there.logical.delete(f"{base}/primary/paths-filter/rome")
 
 
+def test_excluded_secrets_do_not_look_deleted_after_a_promotion() -> None:
+    base = "sys/replication/performance"
+    with running_cluster(1) as oslo, running_cluster(1) as bern, oslo.client() as there, bern.client() as here:
+        there.kv.put("shared", {"a": "1"})
+        there.logical.write("sys/mounts/hidden", {"type": "kv", "options": {"version": "2"}})
+        there.logical.write("hidden/data/x", {"data": {"a": "1"}})
+        there.logical.write(f"{base}/primary/enable", {})
+        token = there.logical.write(f"{base}/primary/secondary-token", {"id": "bern"}).data["token"]
+        there.logical.write(f"{base}/primary/paths-filter/bern", {"mode": "deny", "paths": ["hidden"]})
+        here.logical.write(f"{base}/secondary/enable", {"token": token})
+        eventually(lambda: here.kv.get("shared").data, "bern serves")
+        oslo.cluster.nodes[0].kill()
+        here.logical.write(f"{base}/secondary/promote", {"force": True})
+        eventually(lambda: status(bern, "performance")["mode"] == "primary", "bern is promoted")
+        for read, path in ((here.logical.read, "hidden/data/x"), (here.logical.list, "hidden/metadata")):
+            with pytest.raises(errors.FailedPrecondition, match="unsent apply"):
+                read(path)
+        here.logical.write("hidden/data/y", {"data": {"a": "1"}})
+        here.logical.write("sys/mounts/empty", {"type": "kv"})
+        for mount in ("secret", "hidden", "empty"):
+            with pytest.raises(errors.NotFound):
+                here.logical.read(f"{mount}/data/x")
+
+
 def test_dr_secondary_replaces_performance_secondary(both: tuple[Running, Running], rome: Running) -> None:
     london, _ = both
     assert status(rome, "performance")["mode"] == "secondary", "the test before has left it so"
