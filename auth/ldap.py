@@ -64,7 +64,7 @@ from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason,
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords
-from holdfast.core.plugin.forms import contained
+from holdfast.core.plugin.forms import Password, contained
 from holdfast.core.plugin.helpers.credentials import intents
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, DisableRotation
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
@@ -91,7 +91,7 @@ The `users/` policy mapping of that name then applies too, even if the user logg
 
 _PASSWORD_LENGTH = 64
 
-_LOGIN = {"password": Text("The user's password in the directory.", bytes_max=1024, required=True, secret=True)}
+_LOGIN = {"password": Password("The user's password in the directory.", bytes_max=1024, required=True)}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):

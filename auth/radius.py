@@ -48,7 +48,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.forms import Password, Policies
 from holdfast.core.plugin.helpers.holder_credentials import PASSWORD
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
 from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
@@ -79,7 +79,7 @@ _REJECTED = "invalid username or password, or login is not allowed from this add
 
 _LOGIN: Mapping[str, Field] = {
     "username": Text("Username, if the path does not include it."),
-    "password": Text("The user's password.", bytes_max=128, required=True, secret=True),
+    "password": Password("The user's password.", bytes_max=128, required=True),
 }
 _USERS = Entries("users", POLICIES, "Assign policies to a RADIUS user.")
 
@@ -89,7 +89,7 @@ class Server(Redacted, frozen=True, kw_only=True):
 
     host: Annotated[str, Text("Host name or IP address of the RADIUS server.", required=True, bytes_max=253)]
     port: Annotated[int, Integer("UDP port of the RADIUS server.", maximum=65535)] = 1812
-    secret: Annotated[str, Text("RADIUS shared secret. An update may omit it unless host changes.", secret=True)] = ""
+    secret: Annotated[str, Password("RADIUS shared secret. An update may omit it unless host changes.")] = ""
     read_timeout: Annotated[
         int, Duration("Timeout for the server's response, within the deadline of the login request.")
     ] = 5

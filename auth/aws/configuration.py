@@ -36,7 +36,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
-from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.forms import Defaulted, Password
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
 from holdfast.core.plugin.helpers.credentials.root_settings import (
     NO_SCHEDULED_ROTATION,
@@ -89,7 +89,7 @@ class Client(Redacted, frozen=True, kw_only=True):
             " credential chain."
         ),
     ] = ""
-    secret_key: Annotated[str, Text("AWS secret access key that belongs to access_key.", secret=True)] = ""
+    secret_key: Annotated[str, Password("AWS secret access key that belongs to access_key.")] = ""
     endpoint: Annotated[str, Text("URL of the EC2 endpoint. Defaults to that of the instance's region.")] = ""
     iam_endpoint: Annotated[str, Text("URL of the IAM endpoint. Defaults to AWS's.")] = ""
     use_sts_region_from_client: Annotated[

@@ -18,6 +18,7 @@ from holdfast.core.plugin import Duration, HandlerContext, Integer, Redacted, St
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.fields import missing
+from holdfast.core.plugin.forms import Password
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
 from holdfast.core.plugin.helpers.credentials.root_settings import (
     NO_SCHEDULED_ROTATION,
@@ -84,10 +85,9 @@ class Config(Redacted, frozen=True, kw_only=True):
     ] = ""
     client_secret: Annotated[
         str,
-        Text(
+        Password(
             "Client secret of the application. An update may omit it unless client_id or an endpoint other than"
             " jwks_url changes.",
-            secret=True,
         ),
     ] = ""
     client_secret_key_id: str = ""

@@ -27,7 +27,7 @@ from holdfast.core.outbound.fallbacks import FALLBACK_S_MAX, Fallback
 from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
 from holdfast.core.plugin import Boolean, HandlerContext, IfEmpty, Redacted, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
-from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.forms import JsonText, Password
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import InvalidArgument, Rejected, Unavailable, Unreachable
@@ -81,7 +81,7 @@ class Config(Redacted, frozen=True, kw_only=True):
     default_role: Annotated[str, Text("Role to use if a login names none.", refers_to=LOGIN_ROLE)] = ""
     client_id: Annotated[str, Text("OAuth client ID for OIDC logins."), Stored(parameter="oidc_client_id")] = ""
     client_secret: Annotated[
-        str, Text("OAuth client secret for OIDC logins.", secret=True), Stored(parameter="oidc_client_secret")
+        str, Password("OAuth client secret for OIDC logins."), Stored(parameter="oidc_client_secret")
     ] = ""
     oidc_response_mode: Annotated[
         str, Text("How the provider returns the result of a browser login.", choices=("query", "form_post"))

@@ -16,7 +16,7 @@ from holdfast.common.gotemplate.render import Template
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin import Boolean, Integer, Text
-from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.forms import Defaulted, Password
 from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected, translate_failure
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
@@ -57,7 +57,7 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
             label="Bind DN",
         ),
     ] = ""
-    bindpass: Annotated[str, Text("Password of the binddn account.", secret=True, label="Bind password")] = ""
+    bindpass: Annotated[str, Password("Password of the binddn account.", label="Bind password")] = ""
     next_bindpass: str = ""
     userdn: Annotated[str, Text("Base DN under which to search for users.", label="User DN")] = ""
     userattr: Annotated[

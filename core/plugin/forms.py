@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from holdfast.common import json_codec
+from holdfast.common.passwords import without_final_newline
 from holdfast.core.plugin import Field, IfEmpty, Object, Text, Texts
 from holdfast.core.plugin.fields import BLANK, NullMap, coerce_map, coerce_pairs, coerce_text, schema_of
 from holdfast.core.plugin.presentation import POLICY, Reference
@@ -230,6 +231,20 @@ class Defaulted(Text):
 
     def effective(self, value: Any) -> Any:
         return value or self.fallback
+
+
+@dataclass(frozen=True, kw_only=True)
+class Password(Text):
+    """A password or a similar credential that another system checks. A final newline is not part of it."""
+
+    secret: bool = True
+
+    def read(self, value: Any, name: str) -> Any:
+        text = super().read(value, name)
+        password = without_final_newline(text)
+        if text and not password:
+            raise InvalidArgument(f"{name} is only a line break: check for an unset variable", field=name)
+        return password
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -15,7 +15,7 @@ from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import Boolean, Duration, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.fields import NullMap
-from holdfast.core.plugin.forms import JsonText, Metadata
+from holdfast.core.plugin.forms import JsonText, Metadata, Password
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.records import find
@@ -41,7 +41,7 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
         str,
         Text("The access key id that the engine uses. If omitted, the node's default AWS credential chain is used."),
     ] = ""
-    secret_key: Annotated[str, Text("The secret access key. It is never returned.", secret=True)] = ""
+    secret_key: Annotated[str, Password("The secret access key. It is never returned.")] = ""
     region: Annotated[str, Text("The AWS region.")] = ""
     iam_endpoint: Annotated[str, Text("A custom URL for the IAM endpoint.")] = ""
     sts_endpoint: Annotated[str, Text("A custom URL for the STS endpoint.")] = ""

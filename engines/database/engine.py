@@ -37,6 +37,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import INTEGER_MAX, OtherParameters
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.forms import Password
 from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
@@ -123,9 +124,7 @@ _CONFIG: Mapping[str, Field] = {
         "The connection URL, with the placeholders {{username}} and {{password}}.", bytes_max=4096, default=None
     ),
     "username": Text("The database user that the engine connects as.", default=None),
-    "password": Text(
-        "The password of the database user in `username`. It is never returned.", secret=True, default=None
-    ),
+    "password": Password("The password of the database user in `username`. It is never returned.", default=None),
     "allowed_roles": Texts(
         "The roles that may use this connection. * matches any characters.", default=None, if_empty=IfEmpty.NOTHING
     ),
@@ -247,6 +246,7 @@ _ROLE: Mapping[str, Field] = {
 }
 _IMPORTED_CONFIG: Mapping[str, Field] = {
     **_CONFIG,
+    "password": Text("The password of the database user in `username`, exactly as stored.", secret=True, default=None),
     "next_password": Text("The password of an unfinished root rotation, if any.", secret=True),
     "details": Object("The connection details that no database plug-in uses."),
 }

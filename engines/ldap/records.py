@@ -17,7 +17,7 @@ import msgspec
 from holdfast.common.random_text import random_text
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, IfEmpty, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
-from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.forms import Defaulted, Password
 from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
@@ -57,7 +57,7 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
     ]
     password: Annotated[
         str,
-        Text("The password of binddn. It is never returned.", secret=True, label="Bind password"),
+        Password("The password of binddn. It is never returned.", label="Bind password"),
         Stored(parameter="bindpass"),
     ] = ""
     userdn: Annotated[str, Text("The base DN for account searches.", label="User DN")] = ""

@@ -32,7 +32,7 @@ from holdfast.core.plugin.declared import updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.forms import JsonText, Password
 from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
@@ -96,7 +96,7 @@ class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True):
 _CONNECTION: Mapping[str, Field] = {
     "connection_uri": Text("The URL of the management API, such as https://rabbitmq.example.com:15671.", required=True),
     "username": Text("The name of a RabbitMQ administrator.", required=True),
-    "password": Text("The administrator's password. It is never returned.", required=True, secret=True),
+    "password": Password("The administrator's password. It is never returned.", required=True),
     "certificate": Text(
         "The CA certificates to trust, in PEM. If empty, the system's CAs are used.",
         bytes_max=64 * 1024,

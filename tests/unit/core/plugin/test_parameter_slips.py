@@ -31,6 +31,9 @@ REJECTED: Any = object()
 METHODS = {Operation.CREATE: "POST", Operation.UPDATE: "POST", Operation.PATCH: "PATCH"}
 NEVER_FAILS_OVER_A_NAME = re.compile(r"login|renew|revoke|destroy|check-in|oidc/|mfa/validate|person-removal/start")
 RETENTIONS = re.compile(r".* (delete_version_after|recovery_window)|pki/.* (issuer_|acme_account_)?safety_buffer")
+PASSWORDS = re.compile(r"password|bindpass|secret|secret_key|(oidc_)?client_secret")
+EXACT_PASSWORDS = re.compile(r"auth/userpass/|pki/|identity/oidc/")
+"""Holdfast checks these itself. A userpass login tries both forms, because a stored hash can include a newline."""
 NAME_CHARS_MIN = 6
 """A shorter name has too many neighbors that clients send on purpose."""
 
@@ -219,6 +222,22 @@ async def test_pasted_choice_is_the_meant_one_or_an_error() -> None:
         for parameter in parameters
         for slip in slips.pasted(parameter.field.choices[0], site.send(parameter, parameter.field.choices[0]))
         if site.send(parameter, slip.typed) not in (REJECTED, slip.meant)
+    ]
+
+
+async def test_piped_password_of_another_system_loses_its_newline() -> None:
+    site = await get_site()
+    parameters = [
+        one
+        for one in site.having(Text)
+        if one.field.secret and PASSWORDS.fullmatch(one.location[-1]) and not EXACT_PASSWORDS.match(one.path)
+    ]
+    assert len(parameters) > 10
+    assert not [
+        f"{parameter}={typed!r}"
+        for parameter in parameters
+        for typed, meant in (("pw\n", "pw"), ("pw\r\n", "pw"), ("pw ", "pw "), ("\n", REJECTED))
+        if site.send(parameter, typed) != meant
     ]
 
 
