@@ -1,7 +1,4 @@
-"""Reads Holdfast's settings for sealing on quorum loss, which are at the top level of the file.
-
-Release 0.7.0 started with any value for them, so an unusable one is ignored with a warning.
-"""
+"""Reads Holdfast's settings for sealing on quorum loss, which are at the top level of the file."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -14,7 +11,7 @@ _FLAGS = {text: flag for text, flag in BOOLEANS.items() if text}
 
 
 def read_quorum_loss(top: Block, election_timeout_s: float, *, has_seal: bool) -> dict[str, Any]:
-    """Return the usable settings, for the section `seal`. election_timeout_s: 0 unless the file sets it."""
+    """Return the settings, for the section `seal`. election_timeout_s: 0 unless the file sets it."""
     modes = ("manual", "peers", "auto") if has_seal else ("manual", "peers")
     section = {
         "seal_on_quorum_loss": _choose(top, "seal_on_quorum_loss", _FLAGS, "true or false"),
@@ -28,18 +25,18 @@ def read_quorum_loss(top: Block, election_timeout_s: float, *, has_seal: bool) -
 
 
 def _choose(top: Block, key: str, choices: Mapping[str, object], expected: str) -> object:
-    text = top.lenient_text(key)
-    if text is not None and text.lower() not in choices:
-        top.warn(key, f"ignored: must be {expected}")
-    return None if text is None else choices.get(text.lower())
+    text = top.text(key).lower()
+    if text and text not in choices:
+        top.reject(key, f"must be {expected}")
+    return choices.get(text)
 
 
 def _read_grace_s(top: Block, failover_s: float) -> float | None:
     """Return the grace period, or None for the default. It outlasts a failover, which must seal no node."""
-    if (text := top.lenient_text("quorum_loss_grace")) is not None:
+    if text := top.text("quorum_loss_grace"):
         grace_s = parse_seconds(text)
         shortest_s = max(GRACE_S_MIN, failover_s)
         if grace_s is not None and shortest_s <= grace_s <= GRACE_S_MAX:
             return float(grace_s)
-        top.warn("quorum_loss_grace", f"ignored: must be a duration from {shortest_s:g}s to 24h")
+        top.reject("quorum_loss_grace", f"must be a duration from {shortest_s:g}s to 24h")
     return failover_s if failover_s > SealSettings().grace_s else None

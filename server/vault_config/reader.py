@@ -149,15 +149,6 @@ class Block:
                 return from_environment
         return text
 
-    def lenient_text(self, key: str) -> str | None:
-        """Return a setting as text, or None, and never reject it. If it is given twice, neither value is used."""
-        items = self._items.get(key, [])
-        self._read.add(key)
-        if len({source.file for source, _ in items}) < len(items):
-            self.warn(key, "ignored: given twice")
-            return None
-        return str(_plain(items[-1][1].value)).strip() if items else None
-
     def address(self, key: str, *, override: str = "") -> str:
         """Return a string in which go-sockaddr templates, such as {{ GetPrivateIP }}, are evaluated."""
         text = self.text(key, override=override)

@@ -2,7 +2,6 @@
 
 import json
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -73,17 +72,14 @@ def load(document: dict[str, Any]) -> tuple[NodeConfig, list[str]]:
 def find_vault_keys() -> list[Location]:
     """Return the location of each setting that the translation asks for."""
     found: dict[Location, None] = {}
+    read = Block.value
 
-    def recording(read: Callable[[Block, str], Any]) -> Callable[[Block, str], Any]:
-        def record(block: Block, key: str) -> Any:
-            found[*NESTED_BLOCKS.get(block.name, filter(None, (block.name, block.label))), key] = None
-            return read(block, key)
-
-        return record
+    def record(block: Block, key: str) -> Any:
+        found[*NESTED_BLOCKS.get(block.name, filter(None, (block.name, block.label))), key] = None
+        return read(block, key)
 
     with pytest.MonkeyPatch.context() as patch:
-        for method in ("value", "lenient_text"):
-            patch.setattr(Block, method, recording(getattr(Block, method)))
+        patch.setattr(Block, "value", record)
         load(VAULT_JSON)
     return list(found)
 

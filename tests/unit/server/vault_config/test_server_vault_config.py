@@ -402,7 +402,7 @@ def test_quorum_loss_settings_take_effect() -> None:
 @pytest.mark.parametrize(
     "setting",
     [
-        'seal_on_quorum_loss = ""',
+        'on_quorum_return = "manuel"',
         "seal_on_quorum_loss = [false]",
         "seal_on_quorum_loss = false\nseal_on_quorum_loss = false",
         'quorum_loss_grace = "soon"',
@@ -411,10 +411,16 @@ def test_quorum_loss_settings_take_effect() -> None:
         'on_quorum_return = "auto"',
     ],
 )
-def test_unusable_quorum_loss_setting_only_warns(setting: str) -> None:
+def test_unusable_quorum_loss_setting_is_an_error(setting: str) -> None:
     text = CHART.replace('storage "raft" {', 'storage "raft" {\nperformance_multiplier = 8')
-    assert read(f"{setting}\n{text}").seal == read(text).seal
-    assert f"{setting.split()[0]}: ignored" in warnings_of(f"{setting}\n{text}")
+    with pytest.raises(ConfigError, match=setting.split()[0]):
+        read(f"{setting}\n{text}")
+
+
+def test_empty_quorum_loss_setting_keeps_the_default() -> None:
+    text = f'seal_on_quorum_loss = ""\n{CHART}'
+    assert read(text).seal == read(CHART).seal
+    assert "seal_on_quorum_loss: is empty" in warnings_of(text)
 
 
 @pytest.mark.parametrize("value", ["false", "0", '""', "[]"])
