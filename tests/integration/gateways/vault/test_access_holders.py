@@ -55,6 +55,9 @@ DENIAL = {"Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::1:role/app"}, "Ac
 Write = tuple[str, dict[str, Any] | None]
 """A path with its data, or with None to delete it. ACCESSOR and ENTITY stand for those of the first token."""
 
+PASSWORD = {"password": "correct horse battery"}
+USER: Write = ("auth/userpass/users/app", {**PASSWORD, "token_bound_cidrs": "127.0.0.0/8", "token_policies": "base"})
+
 
 def policy(condition: str = "", other_rule: str = DECRYPT, name: str = "app") -> Write:
     grants = 'capabilities = ["read", "list", "subscribe"]\nsubscribe_event_types = ["*"]'
@@ -88,8 +91,11 @@ CHANGES: dict[str, tuple[Write, ...]] = {  # the change, and then what undoes it
     ),
     "revoked token": (("auth/token/revoke-accessor", {"accessor": "ACCESSOR"}),),
     "expired token": (("auth/token/renew-accessor", {"accessor": "ACCESSOR", "increment": 1}),),
-    "revoked prefix": (("sys/leases/revoke-prefix/auth/approle", {}),),
+    "revoked prefix": (("sys/leases/revoke-prefix/auth/userpass", {}),),
     "disabled entity": toggle("identity/entity/id/ENTITY", {"disabled": True}, {"disabled": False}),
+    "deleted user": ((USER[0], None), USER),
+    "deleted entity": (("identity/entity/id/ENTITY", None),),
+    "removed person": tuple((f"sys/person-removal/{step}", {"person": "ENTITY"}) for step in ("start", "restore")),
     "left group": (("identity/group/name/app", {"member_entity_ids": []}),),
     "network rule": toggle(
         "team/sys/network-rules/rule/office", {"path": "secret", "cidrs": f"{ADMIN_HOST}/32", "mode": "enforced"}
@@ -175,15 +181,14 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
     with running_cluster(3, prepare) as running:
         site = Site(running, [str(number) for number in range(request.param)], *free_ports(1))
-        role = {"role_id": "app", "bind_secret_id": False, "token_bound_cidrs": "127.0.0.0/8", "token_policies": "base"}
         for path, data in (
             ("sys/namespaces/team", {}),
             ("team/sys/mounts/secret", {"type": "kv-v2"}),
             ("team/sys/mounts/transit", {"type": "transit"}),
             ("team/transit/keys/app", {}),
             *((f"team/secret/metadata/{name}", {"key": "transit/app"}) for name in site.names[::50]),
-            ("sys/auth/approle", {"type": "approle"}),
-            ("auth/approle/role/app", role),
+            ("sys/auth/userpass", {"type": "userpass"}),
+            USER,
             ("sys/policies/acl/base", {"policy": BASE}),
             policy(),
             policy(name="other"),
@@ -279,7 +284,7 @@ class Holders:
     [pytest.param(change, marks=() if change == "right to decrypt" else pytest.mark.exhaustive) for change in CHANGES],
 )
 def test_every_holder_agrees_with_a_direct_read(site: Site, change: str) -> None:
-    login = site.write("auth/approle/login", {"role_id": "app"})["auth"]
+    login = site.write("auth/userpass/login/app", PASSWORD)["auth"]
     site.write("identity/group/name/app", {"policies": ["app"], "member_entity_ids": [login["entity_id"]]})
     child = site.send("POST", "auth/token/create", login["client_token"], {"type": "batch"})["auth"]
     other = site.write("auth/token/create", {"policies": ["base", "other"]})["auth"]
