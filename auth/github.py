@@ -44,7 +44,7 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.holder_credentials import ACCESS_TOKEN
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
-from holdfast.core.plugin.internal.accounts import Account
+from holdfast.core.plugin.internal.accounts import NAME_REUSED, Account
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unreachable
@@ -238,8 +238,10 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the token's owner is not in the organization, or the token lacks the read:org scope")
     await save_seen(view, membership.login.lower(), membership.teams)
     login = await _login_of(view, config, membership)
-    previous_names = await _record_name(view, membership)
     known = {_ACCOUNT_ID: str(membership.id), ACCESS_TOKEN: ctx.data["token"], _BASE_URL: config.base_url}
+    if await observations.get(view, f"ids/{membership.login.lower()}") not in (None, str(membership.id).encode()):
+        known[NAME_REUSED] = "true"
+    previous_names = await _record_name(view, membership)
     return msgspec.structs.replace(login, other_aliases=previous_names, known=known)
 
 

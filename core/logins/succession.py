@@ -2,6 +2,7 @@
 
 An alias that a login created belongs to that login's account. The first login of a later account takes the alias off
 its entity, and gets a new entity. Until then the alias stays, so the deleted user's entity can be found by it.
+The same happens when a provider's account logs in under a name that another account had (`NAME_REUSED`).
 
 Three things pass to the later account: an alias that an operator linked, the rejection of a disabled entity, and the
 MFA requirements of the former entity (`Alias.former_entities`).
@@ -21,6 +22,7 @@ from holdfast.core.identity.records import Alias, Entity, is_linked
 from holdfast.core.plugin import Login
 from holdfast.core.plugin.internal.accounts import recorded_account_id
 from holdfast.core.plugin.internal.replicas import is_served_elsewhere
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -59,16 +61,40 @@ async def retire_aliases(txn: Transaction, directory: Directory, login: Login, a
         return Succession(account_id=account_id, is_shared=True) if account_id else None
     if any(entity.disabled for entity in entities):  # it rejects the login
         return None
+    return Succession(account_id=account_id, former_entities=await _remove_aliases(txn, directory, at, outdated))
+
+
+async def retire_reused_name(
+    txn: Transaction, directory: Directory, login: Login, at: LoginOrigin
+) -> Succession | None:
+    """Remove the aliases of the login's name, but not those of its account's earlier names."""
+    if at.waiting:  # the login did so before it asked for an MFA code
+        return None
+    if await txn.feature_level() < FeatureLevel.V0_10 or await _shares_aliases(txn, at):
+        return None
+    accessor = at.mount.accessor
+    spellings = [name for name in (login.alias, *login.other_aliases) if name.lower() == login.alias.lower()]
+    entities = await entities_of_aliases(directory, accessor, spellings)
+    if any(entity.disabled or entity.removed for entity in entities):  # it rejects the login
+        return None
+    outdated = [entity for entity in entities if not is_linked(_alias_of(entity, accessor), entity)]
+    return Succession(account_id="", former_entities=await _remove_aliases(txn, directory, at, outdated))
+
+
+async def _remove_aliases(
+    txn: Transaction, directory: Directory, at: LoginOrigin, outdated: list[Entity]
+) -> tuple[str, ...]:
+    """Take the mount's alias off each entity. Return the entities whose MFA requirements pass to the later account."""
     former_entities: list[str] = []
     for entity in outdated:
-        alias = _alias_of(entity, accessor)
+        alias = _alias_of(entity, at.mount.accessor)
         former_entities += await _find_singled_out(txn, directory, at, entity)
         await directory.put_entity(
             replace(entity, aliases=tuple(one for one in entity.aliases if one != alias)), entity
         )
         if directory.site is not None:
             await directory.site.delete_record(alias)
-    return Succession(account_id=account_id, former_entities=tuple(former_entities))
+    return tuple(former_entities)
 
 
 def _alias_of(entity: Entity, accessor: str) -> Alias:

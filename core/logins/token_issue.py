@@ -11,11 +11,11 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.identity.sites import site_of
 from holdfast.core.identity_templates import EntityPolicies, Subject
-from holdfast.core.logins.succession import retire_aliases
+from holdfast.core.logins.succession import retire_aliases, retire_reused_name
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
-from holdfast.core.plugin.internal.accounts import ACCOUNT_ID
+from holdfast.core.plugin.internal.accounts import ACCOUNT_ID, NAME_REUSED
 from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.token_origins import LoginAlias
 from holdfast.core.tokens import store, tokens_prefix
@@ -64,7 +64,11 @@ async def resolve_entity(
     if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups, site):
         identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata
-    succession = await retire_aliases(txn, Directory(identity, site), login, at) if has_users(at.mount) else None
+    succession = None
+    if has_users(at.mount):
+        succession = await retire_aliases(txn, Directory(identity, site), login, at)
+    elif NAME_REUSED in login.known:
+        succession = await retire_reused_name(txn, Directory(identity, site), login, at)
     entity_id = await entity_of_login(
         identity,
         at.mount.accessor,

@@ -116,6 +116,45 @@ async def test_a_renamed_account_does_not_take_the_entity_of_its_names_next_owne
     assert (await login(node, "ghp_ada"))["entity_id"] != entity_id
 
 
+@pytest.mark.parametrize("had_own_name", [False, True])
+async def test_next_owner_of_a_name_does_not_inherit_its_entity(github: GitHub, had_own_name: bool) -> None:
+    node = await node_with(github)
+    former = (await login(node, "ghp_ada"))["entity_id"]
+    await node.ask("update", "identity/group", {"policies": "payroll", "member_entity_ids": former})
+    github.people["ghp_next"] = ("Grace", [ACME], [])
+    own = (await login(node, "ghp_next"))["entity_id"] if had_own_name else None
+    github.people["ghp_next"] = ("ADA", [ACME], [])
+    first, second = await login(node, "ghp_next"), await login(node, "ghp_next")
+    assert not first["identity_policies"]
+    assert former != first["entity_id"] == second["entity_id"] == (own or first["entity_id"])
+
+
+async def test_operators_alias_links_the_next_owner_of_a_name(github: GitHub) -> None:
+    node = await node_with(github)
+    entity_id = (await login(node, "ghp_ada"))["entity_id"]
+    (alias,) = (await node.ask("read", f"identity/entity/id/{entity_id}"))["aliases"]
+    await node.ask("update", f"identity/entity-alias/id/{alias['id']}", {"canonical_id": entity_id})
+    github.people["ghp_next"] = ("Ada", [ACME], [])
+    assert (await login(node, "ghp_next"))["entity_id"] == entity_id
+
+
+async def test_next_owner_of_a_name_sheds_no_restriction_and_gains_nothing_by_retrying(github: GitHub) -> None:
+    node = await node_with(github)
+    former = (await login(node, "ghp_ada"))["entity_id"]
+    method = (await node.ask("update", "identity/mfa/method/totp", {"issuer": "Acme"}))["method_id"]
+    enforcement = {"mfa_method_ids": [method], "identity_entity_ids": [former]}
+    await node.ask("update", "identity/mfa/login-enforcement/ada", enforcement)
+    await node.ask("update", f"identity/entity/id/{former}", {"disabled": True})
+    github.people["ghp_next"] = ("Ada", [ACME], [])
+    with pytest.raises(PermissionDenied, match="disabled"):
+        await login(node, "ghp_next")
+    await node.ask("update", f"identity/entity/id/{former}", {"disabled": False})
+    with pytest.raises(PermissionDenied):
+        await node.auth("auth/github/login", {"token": "ghp_next"}, token="", mfa=(f"{method}:000000",))
+    assert (await login(node, "ghp_next"))["mfa_requirement"]
+    assert not (await node.ask("read", f"identity/entity/id/{former}"))["aliases"]
+
+
 @pytest.mark.parametrize("message", ["API rate limit exceeded", "You have exceeded a secondary rate limit"])
 def test_throttling_is_not_reported_as_an_invalid_token(message: str) -> None:
     body = json.dumps({"message": message}).encode()
