@@ -28,7 +28,7 @@ ITEMS_MAX = 1000
 
 _NOTHING = "(?!)"
 
-_KV_METADATA = "attributes|config|detailed-metadata|metadata|resource-policy|rotation|rotators|stages|subkeys"
+_KV_METADATA = "attributes|config$|detailed-metadata|metadata|resource-policy|rotation|rotators|stages|subkeys"
 """The routes of KV version 2 that return no secret. Any other path may be a secret's from when it had version 1."""
 
 _STATIC_SECRETS: Mapping[str, str] = {
@@ -241,6 +241,8 @@ def _is_static_secret(item: _Item) -> bool:
         return False
     if mount is None or predates_mount or (mount.type == "kv" and mount.options.get("version") == "1"):
         return True
+    if mount.was_unversioned:  # the UI reads `metadata/` while browsing, and any other route may have been a secret
+        return not path.removeprefix(item.mount_path).startswith("metadata/")
     return re.match(_STATIC_SECRETS.get(mount.type, ""), path.removeprefix(item.mount_path)) is not None
 
 

@@ -41,6 +41,7 @@ async def test_preview_lists_what_the_person_and_merged_entities_may_have_copied
         **{f"sys/mounts/{name}": {"type": name} for name in ("pki", "ssh", "transit")},
         **{f"{base}{name}/db": {"password": "p"} for base, name in V1_MOUNTS},
         **{f"secret/data/{name}": {"data": {"password": "p"}} for name in ("db", "listed", "of-bob", "held")},
+        **{f"upgraded/{name}": {"password": "p"} for name in ("config", "config/db", "rotation/db")},
         "transit/keys/k": {"exportable": True},
         "pki/root/generate/internal": {"common_name": "ca", "key_type": "ec", "ttl": "240h"},
         "ssh/config/ca": {"key_type": "ed25519"},
@@ -57,7 +58,7 @@ async def test_preview_lists_what_the_person_and_merged_entities_may_have_copied
             "secret/data/db",
             "plain/db",
             "gone/db",
-            "upgraded/db",
+            *(f"upgraded/{name}" for name in ("db", "config", "config/db", "rotation/db")),
             "team/plain/db",
             "transit/export/encryption-key/k",
         )
