@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.core.access.engine import AccessAnalysisEngine
@@ -31,6 +32,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
+from holdfast.core.network.explanation import find_network_rule
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.matching import find_problem
 from holdfast.core.outbound.engine import DestinationsEngine, ReadReports
@@ -151,14 +153,15 @@ def build_router(
             return await find_problem(transaction(), scope, path, router.patterns)
 
         unmounter = Unmounter(engines, plugins.methods, guards.check_side_effects, guards.secondaries_need, guards.role)
-        analysis = Services(policies, batch, search, router.find, router.mounted)
+        network = partial(find_network_rule, router.patterns)
+        analysis = Services(policies, batch, search, router.find, router.mounted, network)
         grants = Grants(policies)
         return [
             *system_mounts(engines, plugins.methods, batch, unmounter, list_api_addresses, grants),
             ManagedKeysEngine(plugins.hsm, grants, guards.check_side_effects).mount(),
             *password_mounts(),
             *policy_import_mounts(),
-            *policy_mounts(policies, batch, router.find),
+            *policy_mounts(policies, batch, router.find, network),
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
             *namespace_mounts(unmounter),

@@ -13,7 +13,7 @@ from holdfast.core.mounts.router import MatchedPath, MountedEngine
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason, decide_by_rule
-from holdfast.core.policy.engine import FindPath
+from holdfast.core.policy.engine import FindNetworkRule, FindPath
 from holdfast.core.policy.evaluation import Decider, Evaluator
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Operation
@@ -31,6 +31,7 @@ class Services:
     search: ClusterSearch
     find: FindPath
     mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]
+    find_network_rule: FindNetworkRule
 
 
 @dataclass(frozen=True)

@@ -31,8 +31,8 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.restrictions import Restriction
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason, Source
-from holdfast.core.policy.evaluation import Decider, operation_spec
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, Reason, Source
+from holdfast.core.policy.evaluation import Decider, Evaluator, operation_spec
 from holdfast.core.policy.kv_paths import resolve_api_path
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
@@ -101,10 +101,17 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     await add_names(txn, ctx.caller.scope, ctx.scope, found["tokens"])
     await add_names(txn, ctx.caller.scope, ctx.scope, found["entities"], id_field="id")
     notes = [*path_notes, *problems, *_general_notes(ctx.scope, routes, target.path, operation)]
+    as_root = Evaluator(deciders=(_allow,), match=routes.match, prefix="", vault_mode=ctx.vault_mode)
+    if network_rule := await services.find_network_rule(ctx, txn, target.scope, as_root, access):
+        notes.append(f"{network_rule} limits this path to its CIDRs, for all who are listed")
     if restriction is not None:
         notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")
     summary = {"path": path, "operation": operation.value, "totals": totals, "complete": not problems, "notes": notes}
     return summary | found
+
+
+async def _allow(access: AccessRequest) -> Decision:  # noqa: ARG001  (a Decider)
+    return Decision(Reason.ALLOWED)
 
 
 async def _find_restriction(

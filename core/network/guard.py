@@ -24,6 +24,7 @@ suspension at a performance secondary without its primary (the primary could nei
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from typing import NamedTuple
 
 import structlog
 
@@ -32,10 +33,11 @@ from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.core.namespaces import Namespaces
-from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.namespaces.table import NamespacePath, stored_namespaces
 from holdfast.core.network.report import Report
-from holdfast.core.network.rules import BreakGlass, Compiled, NetworkRules, address_of
+from holdfast.core.network.rules import Address, BreakGlass, Compiled, NetworkRules, address_of
 from holdfast.core.pipeline.call import Call, HandOver, Target
+from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
 NETWORK_NAME, RULES_NAME = "network", "rules"
@@ -67,13 +69,53 @@ def _compiled(record: bytes | None) -> Compiled | None:
     return None if record is None else Compiled(NetworkRules.decode(record))
 
 
-def _ignores_case(target: Target) -> bool:
-    """Return whether another spelling of the request's path may name the same object.
+class Denial(NamedTuple):
+    """A rule that denies an address, and its namespace. staged: its CIDRs, if it only reports the denial."""
+
+    name: str
+    scope: Scope
+    staged: tuple[str, ...] | None = None
+
+
+def ignores_case(found: MatchedPath | HoldfastError | None, path: str) -> bool:
+    """Return whether another spelling of a request's path may name the same object.
 
     That is assumed for every auth method, because an identity provider decides which usernames are the same.
     """
-    is_caseless = isinstance(target.match, MatchedPath) and target.match.spec.caseless
-    return is_caseless or target.namespace_path.path.startswith(AUTH_PREFIX)
+    return (isinstance(found, MatchedPath) and found.spec.caseless) or path.startswith(AUTH_PREFIX)
+
+
+async def read_suspension_end(txn: Transaction) -> float:
+    """Return the stored end of break-glass access as a Unix time, which may have passed; 0 if there is none."""
+    rules = await txn.parsed(rules_path(ROOT), _compiled)
+    return 0.0 if rules is None or rules.break_glass is None else float(rules.break_glass.until)
+
+
+async def find_denial(
+    txn: Transaction,
+    place: NamespacePath,
+    address: Address | None,
+    path: str | None,
+    aliases: Sequence[str],
+    *,
+    is_caseless: bool,
+) -> Denial | None:
+    """Return an enforced rule that denies an address, or else a staged one. See `NetworkGuard.allows`."""
+    queries = [*([] if path is None else [(path, False)]), *((alias, True) for alias in aliases)]
+    staged = None
+    for scope in (await stored_namespaces(txn)).from_root(place.scope):
+        exact = await txn.parsed(rules_path(scope), _compiled)
+        if not exact:
+            continue
+        base = place.scope.path[len(scope.path) :]
+        for rules, spell in ((exact, str), (exact.lowercase, str.lower)) if is_caseless else ((exact, str),):
+            for query, is_alias in queries:
+                full, own = spell(base + query), spell(base + place.path) if is_alias else None
+                if (name := rules.find_enforced_denial(full, address, unless_covers=own)) is not None:
+                    return Denial(name, scope)
+                if staged is None and (matched := rules.find_denying_rule(full, address, unless_covers=own)):
+                    staged = Denial(matched[0], scope, matched[1])
+    return staged
 
 
 class NetworkGuard:
@@ -97,11 +139,6 @@ class NetworkGuard:
         """The Unix time at which the emergency suspension of network rules ends, as this node knows it; 0 if none."""
         self._track_break_glass(self._open, self._runtime.now())
         return 0.0 if self._open is None else float(self._open.until)
-
-    async def suspended_until(self, txn: Transaction) -> float:
-        """Return the stored end of break-glass access as a Unix time, which may have passed; 0 if there is none."""
-        rules = await txn.parsed(rules_path(ROOT), _compiled)
-        return 0.0 if rules is None or rules.break_glass is None else float(rules.break_glass.until)
 
     async def has_rules(self, txn: Transaction, namespaces: Namespaces, scope: Scope) -> bool:
         """Return whether a namespace or one of its ancestors has network rules."""
@@ -132,26 +169,17 @@ class NetworkGuard:
             request's own path is ignored, because the most specific rule for that path takes precedence over it.
         report: count a denial, also by a staged (report-only) rule, in the report, the metrics and the audit entry.
         """
-        call, txn, place, now = target.call, target.txn, target.namespace_path, self._runtime.now()
-        address = address_of(call.request.remote_address)
-        queries = [*([] if path is None else [(path, False)]), *((alias, True) for alias in aliases)]
-        staged: tuple[str, Scope, tuple[str, ...]] | None = None
-        for scope in (await stored_namespaces(txn)).from_root(place.scope):
-            exact = await txn.parsed(rules_path(scope), _compiled)
-            if not exact:
-                continue
-            base = place.scope.path[len(scope.path) :]
-            for rules, spell in (
-                ((exact, str), (exact.lowercase, str.lower)) if _ignores_case(target) else ((exact, str),)
-            ):
-                for query, is_alias in queries:
-                    full, own = spell(base + query), spell(base + place.path) if is_alias else None
-                    if (name := rules.find_enforced_denial(full, address, unless_covers=own)) is not None:
-                        return self._is_exempt(target, name, scope, now, report=report)
-                    if staged is None and (matched := rules.find_denying_rule(full, address, unless_covers=own)):
-                        staged = matched[0], scope, matched[1]
-        if staged is not None and report:
-            self._note(call, *staged, "staged", now)
+        place = target.namespace_path
+        address = address_of(target.call.request.remote_address)
+        is_caseless = ignores_case(target.match, place.path)
+        denial = await find_denial(target.txn, place, address, path, aliases, is_caseless=is_caseless)
+        if denial is None:
+            return True
+        now = self._runtime.now()
+        if denial.staged is None:
+            return self._is_exempt(target, denial.name, denial.scope, now, report=report)
+        if report:
+            self._note(target.call, *denial, "staged", now)
         return True
 
     def clear_caches(self) -> None:

@@ -1,15 +1,19 @@
-"""Finds network rules whose path can never match a request."""
+"""The paths by which a network rule can name a request, and the rules whose path can never match one."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from holdfast.common.policy_denials import trim_pattern
 from holdfast.core.mounts.paths import Pattern
+from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.storage.transaction import Transaction
 
 FindProblem = Callable[[Scope, str], Awaitable[str]]
+
+type PatternsOf = Callable[[Mount], Sequence[Pattern]]
 
 NO_MOUNT = "the rule's path is not in any mount or namespace, so the rule restricts nothing"
 NO_ROUTE = "the rule's path is neither a path nor an object of its mount, so the rule restricts nothing"
@@ -19,18 +23,31 @@ WHITE_SPACE = "the rule's path has surrounding white space or an invisible chara
 _BUILT_IN = ("sys/", "auth/token/", "identity/", "cubbyhole/")
 
 
-async def find_problem(
-    txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
-) -> str:
+def list_object_paths(patterns_of: PatternsOf, route: Route | MatchedPath, names: Iterable[str]) -> Sequence[str]:
+    """Return the paths by which network rules can name a request's objects: `secret/app` for `secret/data/app`."""
+    if route.mount is None:
+        return ()
+    reserved = {pattern.segments[0] for pattern in patterns_of(route.mount) if pattern.segments}
+    return [route.mount_path + name for name in names if name and name.partition("/")[0] not in reserved]
+
+
+def split_effect(
+    patterns_of: PatternsOf, route: Route | MatchedPath, effect: EffectRequest
+) -> tuple[str | None, Sequence[str]]:
+    """Return the `path` and the `aliases` with which `NetworkGuard.allows` checks a request's effect."""
+    path = effect.full_path(route.mount_path)
+    objects = list_object_paths(patterns_of, route, effect.captures.values())
+    return (path, objects) if effect.check is Check.GRANTED else (None, [path, *objects])
+
+
+async def find_problem(txn: Transaction, scope: Scope, path: str, patterns_of: PatternsOf) -> str:
     """Return one of the messages above if a rule's path seems to be a mistake, and otherwise ""."""
     if "+" in path.split("/"):
         return LITERAL_PLUS
     return WHITE_SPACE if trim_pattern(path) != path else await _find_missing_target(txn, scope, path, patterns_of)
 
 
-async def _find_missing_target(
-    txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
-) -> str:
+async def _find_missing_target(txn: Transaction, scope: Scope, path: str, patterns_of: PatternsOf) -> str:
     """Return NO_MOUNT or NO_ROUTE if a rule's path matches no request at present, and otherwise ""."""
     is_glob = path.endswith("*")
     prefix = path[:-1] if is_glob else f"{path.removesuffix('/')}/".lstrip("/")

@@ -13,7 +13,7 @@ from holdfast.common.policy_patterns import intersect, overlaps
 from holdfast.core.identity import with_identity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.network.guard import rules_path
+from holdfast.core.network.guard import read_suspension_end, rules_path
 from holdfast.core.network.rules import NetworkRules
 from holdfast.core.notifications.filters import selects_attention, selects_type
 from holdfast.core.notifications.logins import Confirmation, Loss, OwnerLogins
@@ -147,7 +147,7 @@ class OwnerAdmission:
         policies = [await self._summarize_policies(txn, token, address, now) for token in tokens]
         if any(one.has_time_windows for one in policies):
             expires = min(expires, now.replace(second=0, microsecond=0) + timedelta(minutes=1))
-        break_glass_end = datetime.fromtimestamp(await self.requests.admission.network.suspended_until(txn), UTC)
+        break_glass_end = datetime.fromtimestamp(await read_suspension_end(txn), UTC)
         has_break_glass = break_glass_end > now
         if has_break_glass:
             expires = min(expires, break_glass_end)

@@ -18,6 +18,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
+from holdfast.core.network.matching import list_object_paths, split_effect
 from holdfast.core.pipeline.call import CallKind, Target
 from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.plugin.internal.context import EntryFilter
@@ -221,19 +222,14 @@ class EffectGuard:
 
     def object_paths(self, route: Route | MatchedPath, names: Iterable[str]) -> Sequence[str]:
         """Return the paths by which network rules can name a request's objects: `secret/app` for `secret/data/app`."""
-        if route.mount is None:
-            return ()
-        reserved = {pattern.segments[0] for pattern in self.router.patterns(route.mount) if pattern.segments}
-        return [route.mount_path + name for name in names if name and name.partition("/")[0] not in reserved]
+        return list_object_paths(self.router.patterns, route, names)
 
     async def _network_denial(
         self, target: Target, route: Route | MatchedPath, effect: EffectRequest, *, report: bool
     ) -> str:
         if not target.is_guarded:
             return ""
-        path = effect.full_path(route.mount_path)
-        objects = self.object_paths(route, effect.captures.values())
-        own, aliases = (path, objects) if effect.check is Check.GRANTED else (None, [path, *objects])
+        own, aliases = split_effect(self.router.patterns, route, effect)
         return "" if await self.network.allows(target, own, aliases, report=report) else NETWORK_DENIAL
 
     def _match(self, table: MountTable, scope: Scope, path: str, operation: Operation) -> MatchedPath | None:

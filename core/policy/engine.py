@@ -2,7 +2,7 @@
 
 import asyncio
 import dataclasses
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -90,6 +90,8 @@ _OUTSIDE = "a token has no access outside its namespace, which is {}: send the r
 
 _ENTITY_REJECTED = "the token's entity is disabled or deleted, so each of its requests is denied"
 
+_SEND_ADDRESS = "to check a client, give its remote address"
+
 _BY_CREATOR = "the token's own policies allow this request, but it is also bound by those of its creator"
 
 _TOKEN: dict[str, Field] = {
@@ -123,10 +125,18 @@ _LEGACY_EFFECTS = (
 
 FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
 
+type FindNetworkRule = Callable[[HandlerContext, Transaction, Scope, Evaluator, AccessRequest], Awaitable[str]]
+"""Describes the enforced network rule that denies a request in a namespace, or returns "".
 
-def policy_mounts(policies: StoredPolicies, batch: BatchTokens, find: FindPath | None = None) -> Sequence[SystemMount]:
+A request without an address is denied by each rule that applies to it.
+"""
+
+
+def policy_mounts(
+    policies: StoredPolicies, batch: BatchTokens, find: FindPath | None = None, network: FindNetworkRule | None = None
+) -> Sequence[SystemMount]:
     """Return the system mounts for managing and evaluating ACL policies. find: `Router.find`."""
-    queries = _CapabilityQueries(policies, batch, find)
+    queries = _CapabilityQueries(policies, batch, find, network)
     return [
         SystemMount("sys/policies/acl/", _Policies(policies), Scope.shared),
         SystemMount("sys/policy/", _Policies(policies, _LEGACY_EFFECTS), Scope.shared),
@@ -287,7 +297,10 @@ class _PolicyHolder:
 class _CapabilityQueries:
     """Evaluates policies for paths relative to the named namespace. Its handlers receive the whole storage tree."""
 
-    def __init__(self, policies: StoredPolicies, batch: BatchTokens, find: FindPath | None) -> None:
+    def __init__(
+        self, policies: StoredPolicies, batch: BatchTokens, find: FindPath | None, network: FindNetworkRule | None
+    ) -> None:
+        self._network = network
         self._find = find
         self._policies = policies
         self._batch = batch
@@ -321,7 +334,7 @@ class _CapabilityQueries:
             ),
             "parameters": Object("Parameters of the denied request."),
             "wrap_ttl": Duration("Wrapping TTL of the denied request."),
-            "remote_address": Text("Client IP address of the denied request, for rules and tokens with bound_cidrs."),
+            "remote_address": Text("Client IP address of the denied request, for network rules and bound_cidrs."),
         }
         of_own = {
             **queries,
@@ -417,7 +430,7 @@ class _CapabilityQueries:
         client = f"[{address}]:0" if ":" in address else f"{address}:0"
         networks = ", ".join(token.entry.bound_cidrs)
         if networks and not address:
-            notes.append(f"the token works only from {networks}: send remote_address to check a client's address")
+            notes.append(f"the token works only from {networks}: {_SEND_ADDRESS}")
         summary: dict[str, Any] = {"path": path, "operation": str(requested)}
         if notes:
             summary["notes"] = notes
@@ -432,8 +445,6 @@ class _CapabilityQueries:
         if within is None:
             detail = _OUTSIDE.format(ctx.scope.path)
             return Response(data=summary | {"allowed": False, "reason": "namespace", "detail": detail})
-        if ROOT_POLICY in token.policies:
-            return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
         child, inner, match = await self._locate(view, ctx.scope, path)
         access = AccessRequest(
             inner,
@@ -443,12 +454,20 @@ class _CapabilityQueries:
             address=client,
             now=ctx.now,
         )
+        acl = await self._policies.acl(_tree(view), token.scope, token.policies, token.caller.facts)
+        evaluator = self._evaluator(view, token, match, child, vault_mode=acl.vault_mode)
+        if network_rule := await self._find_network_rule(ctx, view, path, evaluator, access):
+            if address:
+                detail = f"{network_rule} does not allow {address} to use this path"
+                return Response(data=summary | {"allowed": False, "reason": "network_rule", "detail": detail})
+            notes.append(f"{network_rule} limits this path to its CIDRs: {_SEND_ADDRESS}")
+            summary["notes"] = notes
+        if ROOT_POLICY in token.policies:
+            return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
         stored = _tree(view).view(policy_prefix(token.scope))
         summary["missing_policies"] = [
             name for name in token.policies if policy_text(name, await stored.get(name)) is None
         ]
-        acl = await self._policies.acl(_tree(view), token.scope, token.policies, token.caller.facts)
-        evaluator = self._evaluator(view, token, match, child, vault_mode=acl.vault_mode)
         if requested == Capability.SUBSCRIBE:
             decision = await decide_events(evaluator, access)
             return Response(data=summary | _explain_events(decision, acl) | {"deciding_path": child + inner})
@@ -470,6 +489,15 @@ class _CapabilityQueries:
             | _explain(outcome.decision, acl)
             | {"deciding_path": child + outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
         )
+
+    async def _find_network_rule(
+        self, ctx: HandlerContext, view: StorageView, path: str, evaluator: Evaluator, access: AccessRequest
+    ) -> str:
+        """Describe the network rule that denies a request, or return "". path: with its descendant namespaces."""
+        if self._network is None:
+            return ""
+        scope = (await stored_namespaces(_tree(view))).locate(ctx.scope.path, path).scope
+        return await self._network(ctx, _tree(view), scope, evaluator, access)
 
     async def _decider_in_vault_mode(self, view: StorageView, token: AuthenticatedToken) -> Decider:
         stored = await self._policies.acl(_tree(view), token.scope, token.policies)

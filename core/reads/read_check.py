@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from holdfast.core.audit.table import TABLE_PATH as AUDIT_TABLE_PATH
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
+from holdfast.core.network.guard import read_suspension_end
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.contexts import run_handler
@@ -122,7 +123,7 @@ class ReadCheck:
         expires_s = admitted.token.expires_at.timestamp()
         if not admitted.target.is_guarded:
             return expires_s
-        suspended_until = await self.admission.network.suspended_until(admitted.target.txn)
+        suspended_until = await read_suspension_end(admitted.target.txn)
         return min(expires_s, suspended_until) if suspended_until > began.timestamp() else expires_s
 
     async def _find_table_entries(self, admitted: Admitted) -> TableEntries:

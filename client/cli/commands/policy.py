@@ -161,6 +161,7 @@ def delete(app: App, name: str) -> None:
     "--parameters", multiple=True, metavar="NAME=VALUE,...", help="Parameters of the request. Can be repeated."
 )
 @click.option("--wrap-ttl", default="", metavar="DURATION", help="Wrapping TTL of the request.")
+@click.option("--remote-address", default="", metavar="ADDRESS", help="IP address of the request's client.")
 @pass_app
 def why_denied(
     app: App,
@@ -170,6 +171,7 @@ def why_denied(
     policies: tuple[str, ...],
     parameters: tuple[str, ...],
     wrap_ttl: str,
+    remote_address: str,
 ) -> None:
     """Explain why a request is allowed or denied.
 
@@ -195,6 +197,8 @@ def why_denied(
         request["parameters"] = dict(part.partition("=")[::2] for part in ",".join(parameters).split(","))
     if wrap_ttl:
         request["wrap_ttl"] = wrap_ttl
+    if remote_address:
+        request["remote_address"] = remote_address
     explanation = app.write("sys/why-denied", request)
     for note in explanation.get("notes", ()):
         app.caution(f"{note}.")

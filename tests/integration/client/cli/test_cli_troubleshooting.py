@@ -41,6 +41,14 @@ def test_permission_error_leads_to_missing_rule(holdfast: Command) -> None:
     assert "read sys/mounts: DENIED" in holdfast("policy why-denied -policies=billing sys/mounts").out
 
 
+def test_why_denied_checks_a_clients_address(holdfast: Command) -> None:
+    holdfast("write auth/token/roles/office token_bound_cidrs=10.0.0.0/8")
+    accessor = holdfast("token create -role=office -policy=default -field=token_accessor").out.strip()
+    question = f"policy why-denied -accessor={accessor}"
+    assert ": allowed" in holdfast(f"{question} -remote-address=10.1.2.3 auth/token/lookup-self").out
+    assert "works only from 10.0.0.0/8" in holdfast(f"{question} -remote-address=192.0.2.1 auth/token/lookup-self").out
+
+
 def test_members_command_lists_nodes(holdfast: Command) -> None:
     assert holdfast("operator members").out.splitlines()[0] == holdfast("operator raft list-peers").out.splitlines()[0]
 

@@ -325,3 +325,26 @@ async def test_explanations_include_a_tokens_networks_and_its_entity(mode: str) 
     await node.ask("update", f"identity/entity/id/{auth['entity_id']}", {"disabled": True})
     assert not await is_allowed(node, auth, "read secret/data/db")
     assert (await node.ask("update", "sys/why-denied", query | {"accessor": auth["accessor"]}))["reason"] == "entity"
+
+
+@pytest.mark.parametrize("policy", ["app", "root"])
+async def test_explanations_agree_with_the_network_rules(mode: str, policy: str) -> None:
+    node = await start(mode)
+    await node.ask("update", "sys/policies/acl/app", {"policy": rule("secret/*", "read") + rule("sys/*", "read")})
+    office = {"cidrs": "10.0.0.0/8", "mode": "enforced", "force": True}
+    await node.ask("update", "sys/network-rules/rule/db", office | {"path": "secret/db"})
+    await node.ask("update", "sys/network-rules/rule/acl", office | {"path": "sys/policies/acl/app"})
+    await node.ask("update", "sys/network-rules/rule/web", office | {"path": "secret/web", "mode": "staged"})
+
+    async def explain(path: str, address: str) -> dict[str, Any]:
+        return await node.ask("update", "sys/why-denied", {"path": path, "policies": policy, "remote_address": address})
+
+    for path, name in (("secret/data/db", "db"), ("sys/policy/app", "acl")):  # by its object, and by its effect
+        with pytest.raises(PermissionDenied, match="network rules"):
+            await node.ask("read", path)
+        assert (await explain(path, "192.0.2.1"))["reason"] == "network_rule"
+        assert (await explain(path, "10.1.2.3"))["allowed"]
+        assert f'network rule "{name}"' in (await explain(path, ""))["notes"][-1]
+        holders = await node.ask("update", "sys/access-analysis/path", {"path": path})
+        assert f'network rule "{name}"' in holders["notes"][-1]
+    assert (await explain("secret/data/web", "192.0.2.1"))["allowed"]
