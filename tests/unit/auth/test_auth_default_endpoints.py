@@ -13,6 +13,7 @@ from unittest import mock
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
+from support.node.cloud_identity import cloud_identity_for
 from support.node.core_node import CoreNode
 
 from holdfast.auth.aws import AwsMethod, api
@@ -136,3 +137,18 @@ async def test_aws_uses_the_nodes_credentials_only_in_vault_mode(hosts: list[str
     ):
         await node.ask("update", "auth/cloud/role/web", role)
     assert hosts == (["iam.amazonaws.com"] if applies else [])
+
+
+@pytest.mark.vault_mode(True)
+async def test_aws_uses_the_nodes_credentials_only_in_listed_namespaces(hosts: list[str]) -> None:
+    os.environ.update(AWS_ACCESS_KEY_ID="node", AWS_SECRET_ACCESS_KEY="node")
+    node = await mounted(AwsMethod(), {})
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/auth/aws", {"type": "aws"})
+    write = ("update", "team/auth/aws/role/web", {"bound_iam_principal_arn": ROLE_ARN})
+    with pytest.raises(InvalidArgument, match="cloud_identity_namespaces"):
+        await node.ask(*write)
+    assert hosts == []
+    with cloud_identity_for("team"), pytest.raises(Unavailable):
+        await node.ask(*write)
+    assert hosts == ["iam.amazonaws.com"]

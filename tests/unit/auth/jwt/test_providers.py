@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.fakes.issuer import Issuer, issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.node.cloud_identity import cloud_identity_for
 from support.node.core_node import CoreNode
 
 from holdfast.auth.common import jwt_keys
@@ -177,6 +178,17 @@ async def test_only_vault_mode_asks_google_with_the_nodes_identity(
         await node.ask("update", "sys/config/vault-mode", {"enabled": True})
         await node.ask("update", "auth/jwt/config", config)
         assert await groups_of(node, token_of(node, provider)) == [group]
+
+        await node.ask("update", "sys/namespaces/team")
+        await node.ask("update", "team/sys/auth/jwt")
+        await node.ask("update", "team/auth/jwt/config", config)
+        role = {"user_claim": "sub", "bound_audiences": "us", "groups_claim": "groups"}
+        await node.ask("update", "team/auth/jwt/role/app", role)
+        explanation = ("update", "team/auth/jwt/explain/app", {"jwt": token_of(node, provider)})
+        assert "cloud_identity_namespaces" in (await node.ask(*explanation))["reason"]
+        with cloud_identity_for("team"):
+            assert (await node.ask(*explanation))["groups"] == [group]
+
         await node.ask("update", "sys/config/vault-mode", {"enabled": False})
         assert "only Vault mode" in await groups_of(node, token_of(node, provider))
 
