@@ -3,13 +3,11 @@
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from holdfast.common.kubernetes_rules import RULE_FIELDS
 from holdfast.common.spelling import find_intended
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.label_selectors import expand_json_tabs, parse_document
 from holdfast.proto.errors import InvalidArgument
-
-RULE_FIELDS = ("apiGroups", "resources", "resourceNames", "nonResourceURLs", "verbs")
-"""The API server ignores any other field, and a rule without resourceNames applies to every object."""
 
 
 @dataclass(frozen=True, kw_only=True)

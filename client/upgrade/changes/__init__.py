@@ -15,6 +15,7 @@ from holdfast.client.upgrade.changes import (
     side_effects,
     trust,
     vault_forms,
+    void_restrictions,
 )
 from holdfast.client.upgrade.check import Check
 from holdfast.common.migration.stricter import DIFFERENCES
@@ -28,4 +29,5 @@ CHANGES = (
     *trust.CHECKS,
     *vault_forms.CHECKS,
     *empty_variables.CHECKS,
+    *void_restrictions.CHECKS,
 )
