@@ -111,19 +111,22 @@ def test_unversioned_secret_is_read_as_in_vault(either: Command, tmp_path: Path)
     mount = tmp_path.name[-1]
     either(f"secrets enable -path={mount} -version=1 kv")
     either(f"kv put {mount}/app/db a=b")
-    assert either(f"kv get -format=json -field=data {mount}/app//db").json == {"a": "b"}
+    assert either(f"kv get -format=json -field=data {mount}/app/db").json == {"a": "b"}
     for command in ("kv get", "kv list", "read", "list"):
         assert f"No value found at {mount}/none" in either(f"{command} {mount}/none", code=2).err
 
 
 @pytest.mark.parametrize("line", ["put {} a=other", "delete {}", "destroy -versions=1 {}", "metadata delete {}"])
-def test_holdfast_changes_nothing_at_a_path_with_an_empty_segment(holdfast: Command, tmp_path: Path, line: str) -> None:
+def test_only_vaults_command_reads_at_a_path_with_an_empty_segment(
+    holdfast: Command, vault: Command, tmp_path: Path, line: str
+) -> None:
     mount = tmp_path.name
     holdfast(f"secrets enable -path={mount} kv-v2")
     holdfast(f"kv put {mount}/app/db a=b")
     for path in (f"{mount}//app/db", f"{mount}/app//db"):
-        assert "//" in holdfast(f"kv {line.format(path)}", code=2).err
-        assert holdfast(f"kv get -field=a {path}").out == "b"
+        assert "//" in holdfast(f"kv {line.format(path)}", code=1).err
+        assert "//" in holdfast(f"kv get {path}", code=1).err
+        assert vault(f"kv get -field=a {path}").out == "b"
 
 
 def test_second_init_has_vaults_phrase(either: Command) -> None:
