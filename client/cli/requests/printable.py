@@ -35,6 +35,7 @@ _LOCAL = (
     "operator raft recover plan",
     "operator upgrade-check",
     "person remove",
+    "person restore",
     "person status",
     "policy fmt",
     "proxy",

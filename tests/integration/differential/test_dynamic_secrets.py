@@ -60,8 +60,8 @@ def test_database(servers: Servers) -> None:
         mysql = {"plugin_name": "mysql-database-plugin", "connection_url": url, "verify_connection": False}
         api.configure("database/config/mysql", **config | mysql)
         for product in api.servers:  # the statuses differ, because Holdfast warns
-            assert product.send("POST", "database/config/db", {"sslmode": "verify-full"}).status < 300
-        assert api.get("database/config/db").values("data.connection_details.sslmode") == ["verify-full"] * 3
+            assert product.send("POST", "database/config/db", {"owner": "payments"}).status < 300
+        assert api.get("database/config/db").values("data.connection_details.owner") == ["payments"] * 3
         issuer = Authority().held
         signing = {"ca_cert": issuer.pem, "ca_private_key": issuer.key_pem, "key_type": "ec", "key_bits": 256}
         signing["common_name_template"] = "{{.RoleName}}"

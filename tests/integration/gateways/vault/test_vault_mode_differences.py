@@ -297,9 +297,9 @@ def test_unset_listing_visibility(api: Api, vault_api: bool) -> None:
 
 
 @pytest.mark.vault_mode(True)
-def test_command_warns_of_a_group_in_another_letter_case(api: Api, running: Running) -> None:
+def test_command_fails_to_delete_a_group_in_another_letter_case(api: Api, running: Running) -> None:
     api.write("identity/group/name/Admins")
     result = Holdfast(running).run("delete identity/group/name/admins")
-    assert result.code == 0
-    assert 'the group "Admins" remains' in result.err
+    assert result.code == 2
+    assert 'the group "Admins" was not deleted' in result.err
     assert api.read("identity/group/name/Admins")["name"] == "Admins"
