@@ -96,7 +96,9 @@ async def _describe_reach(
     acl = await services.policies.acl(txn, scope, sorted(sources), entity.subject if entity else None)
     mounts = [*(await Routes.load(services, txn, scope)).table.mounts, "auth/token/", "identity/", "sys/"]
     rules, reached = await ctx.compute(_describe_rules, acl, tuple(sorted(mounts)))
-    return {
+    ceilings = (entry.ceilings if entry else None) or ()
+    limits = {"creator_policies": [sorted(ceiling.policies) for ceiling in ceilings]} if ceilings else {}
+    return limits | {
         "status": status,
         "display_name": display_name,
         "entity_id": entity_id,

@@ -52,6 +52,7 @@ def format_token_access(report: Mapping[str, Any]) -> str:
         "Entity": report["entity_id"],
         "Namespace": report["namespace"],
         "Policies": ", ".join(policies),
+        "Limited by creators with": "; ".join(", ".join(names) for names in report.get("creator_policies", ())),
         "Mounts": "all: this is a root token" if report["root"] else " ".join(report["mounts"]),
         "Requests": f"{report['requests']} since {short_time(report['start'])}",
     }

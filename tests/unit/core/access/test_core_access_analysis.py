@@ -416,3 +416,15 @@ async def test_validation_reports_lines_and_agrees_with_a_write(text: str, expec
             assert not result["valid"]
         else:
             assert result["valid"]
+
+
+async def test_a_tokens_report_names_the_policies_of_a_creator_that_limits_it(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        await node.write_policy("app", rule("secret/*", "read") + rule("auth/token/create", "update"))
+        await node.write_policy("no-prod", rule("secret/data/prod/*", "deny"))
+        creator = await node.auth("auth/token/create", {"policies": ["app", "no-prod"]})
+        child = await node.auth("auth/token/create", {"policies": ["app"]}, token=creator["client_token"])
+        report = await node.ask("update", "sys/access-analysis/token", {"accessor": child["accessor"]})
+        assert report["creator_policies"] == [["app", "default", "no-prod"]]
+        report = await node.ask("update", "sys/access-analysis/token", {"accessor": creator["accessor"]})
+        assert "creator_policies" not in report
