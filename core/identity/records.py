@@ -88,7 +88,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     merged_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """The names of the entities that were merged into it, which denials still match."""
     former_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """The names that it or a merged entity had before a rename, oldest first."""
+    """The names that it or a merged entity had before a rename or lost to a later account, oldest first."""
     lapsed_groups: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """The IDs of the external groups that it left through a login that reported no groups (`external_groups.py`)."""
     alias_generations: dict[str, int] | msgspec.UnsetType = msgspec.UNSET

@@ -18,7 +18,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.login import entities_of_aliases
 from holdfast.core.identity.mfa.logins import LoginOrigin, own_ids
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings
-from holdfast.core.identity.records import Alias, Entity, is_linked
+from holdfast.core.identity.records import Alias, Entity, is_linked, with_former_names
 from holdfast.core.plugin import Login
 from holdfast.core.plugin.internal.accounts import recorded_account_id
 from holdfast.core.plugin.internal.replicas import is_served_elsewhere
@@ -89,9 +89,9 @@ async def _remove_aliases(
     for entity in outdated:
         alias = _alias_of(entity, at.mount.accessor)
         former_entities += await _find_singled_out(txn, directory, at, entity)
-        await directory.put_entity(
-            replace(entity, aliases=tuple(one for one in entity.aliases if one != alias)), entity
-        )
+        retired = replace(entity, aliases=tuple(one for one in entity.aliases if one != alias))
+        # Both accounts may be one person's, so the removal of either must point out the other.
+        await directory.put_entity(with_former_names(retired, [alias.name]), entity)
         if directory.site is not None:
             await directory.site.delete_record(alias)
     return tuple(former_entities)

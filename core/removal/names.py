@@ -49,6 +49,8 @@ def _list_names(entity: Entity, trusted: _Owner) -> Iterator[tuple[str, str]]:
     yield from (("alias", alias.name) for alias in entity.aliases)
     yield from (("claim", alias.claimed_name) for alias in entity.aliases if alias.claimed_name)
     yield from (("name", name) for name in entity.merged_names or ())
+    if trusted < _Owner.PERSON:  # a former name may be someone else's today
+        yield from (("name", name) for name in entity.former_names or ())
     aliases = [alias for alias in entity.aliases if _owner_of(alias) >= trusted]
     if entity.aliases and not aliases:
         return

@@ -41,6 +41,20 @@ async def test_similar_entities_and_accounts_stay_until_they_are_removed_or_kept
     await company.log_in("ann", "third")
 
 
+async def test_entity_of_a_replaced_user_remains_because_it_may_be_the_same_persons() -> None:
+    company = await Company.create()
+    before = await company.hire("ann")
+    orphan = await company.node.token_by("auth/token/create-orphan", token=before["client_token"])
+    await company.node.ask("delete", "auth/userpass/users/ann")
+    await company.hire("ann")
+
+    status = await company.remove("ann", {"revoke_created": True})
+    assert await company.accepts(orphan)
+    assert (status["state"], remaining(status)) == ("incomplete", [("entity", before["entity_id"])])
+    assert (await company.remove(before["entity_id"], {"revoke_created": True}))["state"] == "complete"
+    assert not await company.accepts(orphan)
+
+
 async def test_search_names_the_account_of_someone_who_never_logged_in() -> None:
     company = await Company.create()
     await company.add_user("ann")
